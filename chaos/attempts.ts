@@ -1,14 +1,14 @@
 /**
- * The parts of a chaos run that may fail without ending it: each is bounded in time, and what goes wrong is kept for the
- * verdict. The worse a run went, the more its report matters.
+ * Runs the steps of a chaos run that may fail without aborting the run. Each step has a time limit, and failures are
+ * recorded for the verdict. This ensures that even a badly failed run produces a report.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export class Attempts {
-  /** What went wrong, in words. */
+  /** Descriptions of the failures. */
   readonly mishaps: string[] = [];
 
-  /** Null: it failed, or took longer. What takes longer is left alone. */
+  /** Returns null if the work failed or timed out. Work that times out isn't canceled. */
   async run<T>(what: string, work: Promise<T>, withinMs = Infinity): Promise<T | null> {
     const over = new AbortController();
     const waits: Promise<T>[] = [work];

@@ -1,7 +1,8 @@
 /**
- * The workload `backup`: while the cluster is hurt, `quorate backup create` runs again and again, and `quorate backup archive` runs all the
- * time. Both are killed now and then. In the end every backup and several points in time are restored into a cluster of another shape,
- * whose keys chaos/verdict/check-backups.ts compares with the histories.
+ * The `backup` workload. While faults are injected, `quorate backup create` runs repeatedly and `quorate backup
+ * archive` runs continuously. Both are killed occasionally. At the end, every backup and several points in time are
+ * restored into a cluster with a different layout, and chaos/verdict/check-backups.ts compares the restored keys with
+ * the histories.
  */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -23,21 +24,24 @@ import { PURSE_KEYS } from './verdict/check-bank.js';
 
 const TARGET = 'backups';
 const PAUSE_MS = [2_000, 6_000] as const;
-/** A longer run pauses longer between backups, since it has to restore all of them. */
+/** Runs longer than this pause longer between backups, because every backup has to be restored. */
 const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
 /** An archiver is killed after this many cuts. Its successor starts with a backup, which is slow under faults. */
 const ARCHIVER_LIFE_CUTS = [20, 90] as const;
 const LOOK_AGAIN_MS = 100;
-/** How many of the archive's cuts are restored: one for each so many seconds of the run, within these bounds. */
+/** How many of the archive's cuts are restored: one per `seconds` of run time, between `min` and `max`. */
 const POINTS = { seconds: 15, min: 2, max: 20 };
-/** Of this many backups, and as many points in time, all keys are compared. Of the others, only `ATOMIC_KEYS` are. */
+/**
+ * All keys are compared for this many backups and this many points in time. For the rest, only `ATOMIC_KEYS` are
+ * compared.
+ */
 const COMPARED_IN_FULL = 2;
 const ATOMIC_KEYS = /^(bank|append|transaction|twin):/;
 const PAGE_KEYS = 500;
 
-/** A cut that a command has reported. It was taken between the two times. */
+/** A cut that a command has reported. It was taken between the two timestamps. */
 interface Cut {
   readonly id: string;
   readonly cutMs: number;
@@ -54,13 +58,13 @@ export class Backups {
   constructor(
     private readonly sandbox: Sandbox,
     private readonly floor: Floor,
-    /** Where the cluster is now, and how to log in. */
+    /** The flags with the cluster's current addresses and credentials. */
     private readonly flags: () => readonly string[],
     private readonly prng: Prng,
     private readonly runSeconds: number,
   ) {}
 
-  /** When everything is healed, there must be one more backup, and one more cut in the archive. */
+  /** After all faults are healed, one more backup and one more archive cut must succeed. */
   async run(): Promise<void> {
     await Promise.all([this.keepCreating(), this.keepArchiving()]);
   }
@@ -75,7 +79,7 @@ export class Backups {
     if (failure !== '') throw new Error(`no backup of the healed cluster: ${failure}`);
   }
 
-  /** Returns why it failed; empty if it didn't. */
+  /** Returns the reason for the failure, or an empty string on success. */
   private async create(isKilled: boolean): Promise<string> {
     const { sandbox, floor, prng } = this;
     const callNs = floor.nowNs();
@@ -152,8 +156,9 @@ export class Backups {
 }
 
 /**
- * Finds out when an archiver took its cuts, without trusting the nodes' clocks. It asks for a cut only after it has printed the one
- * before. So a cut is later than the last look that didn't find the previous line, and earlier than the first look that finds its own.
+ * Determines when an archiver took its cuts, without trusting the nodes' clocks. The archiver requests a cut only after
+ * it has printed the previous cut. A cut therefore falls between the last poll that didn't find the previous cut's line
+ * and the first poll that finds its own line.
  */
 class ArchiverLog {
   private count = 0;

@@ -1,4 +1,4 @@
-/** `npm run kill:checkpoints [-- ROUNDS]`: kill -9 in the middle of checkpoints, 100 times unless told otherwise. */
+/** `npm run kill:checkpoints [-- ROUNDS]` runs kill -9 in the middle of checkpoints, 100 times by default. */
 import { killDuringCheckpoints } from './processes/checkpoint-kills.js';
 import { Sandbox } from './processes/process-cluster.js';
 

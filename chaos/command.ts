@@ -1,6 +1,6 @@
 /**
- * The harness as `quorate chaos` calls it. The build joins this module and what it imports into dist/chaos/harness.js, which no other
- * command loads (docs/decisions/0068-chaos-in-the-package.md).
+ * The harness's entry point for `quorate chaos`. The build bundles this module and its imports into
+ * dist/chaos/harness.js, which no other command loads (docs/decisions/0068-chaos-in-the-package.md).
  */
 import type { ChaosFlags, ChaosOutcome, ChaosRequest } from '../src/cli/runtime/cli-deps.js';
 import type { ConnectOptions } from '../src/sdk.js';
@@ -9,7 +9,7 @@ import { play } from './play.js';
 import { hasPassed, type Report } from './report/report.js';
 import { playOnRunning, readRunningOptions } from './running/play-on-running.js';
 
-/** `program` is the script of `quorate`; `access` has the certificates and the login for a running cluster. */
+/** `program` is the `quorate` script. `access` holds the certificates and credentials for a running cluster. */
 export async function runChaosCommand(
   { flags, endpoints, command, print }: ChaosRequest,
   program: string,
@@ -18,7 +18,7 @@ export async function runChaosCommand(
   try {
     if (endpoints === null) {
       const line = ownCommandLine(flags);
-      // The nodes and commands that it starts must not take the user's settings, addresses or login.
+      // The nodes and commands that the harness starts must not inherit the user's settings, addresses or credentials.
       for (const name of Object.keys(process.env))
         if (name.startsWith('QUORATE_')) Reflect.deleteProperty(process.env, name);
       return judged(await play(line, { program, command, print }), line.folder);

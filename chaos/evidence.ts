@@ -1,4 +1,4 @@
-/** What a chaos run is asked to do, and all that is known of it afterwards. */
+/** The options of a chaos run, and the evidence that it collects. */
 import type { Watch } from './watch.js';
 import type { SlotRange } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
@@ -25,7 +25,7 @@ export interface ChaosOptions {
   readonly seed: number;
   readonly faults: readonly FaultName[];
   readonly workloads: readonly WorkloadName[];
-  /** Nodes have little memory, and evict what is used least. */
+  /** Nodes have little memory, and evict the least used keys. */
   readonly evicts: boolean;
   /** Most keys are in the cold tier. */
   readonly hasTier?: true;
@@ -37,13 +37,13 @@ export interface ChaosOptions {
 }
 
 /**
- * All that is known of a run, to be judged and shown. What could not be looked at is null, and a mishap says why: the worse
- * a run went, the more it matters that there is a report of it.
+ * The input for a run's verdict and report. Anything that couldn't be collected is null, and `mishaps` explains why.
+ * This ensures that even a badly failed run produces a report.
  */
 export interface Evidence {
   readonly options: ChaosOptions;
   readonly history: History;
-  /** What nodes evicted of that, as operations of the history (chaos/history/evictions.ts). */
+  /** The nodes' evictions, as history operations (chaos/history/evictions.ts). */
   readonly evictions: readonly RecordedOperation[];
   readonly ranges: readonly SlotRange[];
   readonly faults: readonly ReportedFault[];
@@ -53,28 +53,28 @@ export interface Evidence {
   readonly lastReads: LastReads | null;
   readonly near: NearFindings;
   readonly keyWatch: WatchFindings | null;
-  /** Null, too, where they were not to be read. */
+  /** Also null if the run doesn't read feeds. */
   readonly feeds: FeedFindings | null;
-  /** Null, too, without the workload `queue`. */
+  /** Also null without the `queue` workload. */
   readonly queues: readonly QueueFindings[] | null;
-  /** Null, too, without the workloads of these names. */
+  /** Also null without the corresponding workload. */
   readonly bank: BankFindings | null;
   readonly appends: AppendFindings | null;
   /** The nodes' metrics after the last reads; only with a cold tier. */
   readonly metrics?: readonly string[] | null;
-  /** Null, too, where none were to be made. */
+  /** Also null if the run doesn't create backups. */
   readonly backups: BackupFindings | null;
-  /** At rest, before the nodes were stopped. */
+  /** The settled cluster's state, before the nodes were stopped. */
   readonly cluster: ClusterResponse | null;
-  /** What nodes still believed when they should have known better, in words. */
+  /** Descriptions of outdated state that nodes should have discarded by then. */
   readonly zombies: readonly string[] | null;
-  /** What was left of transactions across shards, in words. */
+  /** Descriptions of leftovers from cross-shard transactions. */
   readonly locks: readonly string[] | null;
-  /** Replicas that differ, in words. */
+  /** Descriptions of the replicas that differ. */
   readonly differences: readonly string[] | null;
   readonly sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[];
   readonly disks: readonly DiskContents[] | null;
-  /** What went wrong on the way: the run went on as far as it could. */
+  /** Failures during the run, which continued as far as it could. */
   readonly mishaps: readonly string[];
   readonly logFiles: readonly string[];
 }

@@ -1,21 +1,26 @@
 /**
- * How far from its time a key may go, by what was done to clocks and links while it lived. One machine has one true clock,
- * and at most one node's clock is wrong at a time, so most clocks are right and docs/internals/spec.md (T4) holds:
+ * Computes how far from its deadline a key may expire, given the clock and network faults during its lifetime. All
+ * nodes share the machine's real clock, and at most one node's clock is wrong at a time. Most clocks are therefore
+ * correct, and rule T4 in docs/internals/spec.md applies:
  *
- *  - a leader whose clock is ahead stamps by it up to 500 ms, by the median of the others from there on;
- *  - one that is behind the others, or hears them late, lets its shards' time go at 90 % while that lasts. When the
- *    time catches up again, keys written meanwhile go early by what was lacking.
+ * - A leader whose clock is ahead uses it for timestamps up to an offset of 500 ms. Beyond that, it uses the median of
+ *   the other nodes' clocks.
+ * - A leader whose clock is behind, or that receives the other nodes' messages late, runs its shards' time at 90% speed
+ *   in the meantime. When the time catches up, keys written during that period expire early by the accumulated lag.
  *
- * Of a key that lived while none of that was on only what commands take on their way is forgiven.
+ * If no such fault was active during a key's lifetime, the only tolerance is for command latency.
  */
 import { CLOCK_OFFSET_MAX_MS } from '../src/host/index.js';
 import type { ExpiryBounds } from './history/check-key-model.js';
 
-/** For commands on their way, and their entries. */
+/** The tolerance for the latency of commands and their log entries. */
 const USUAL_MS = 100;
 const LATE_MS = 10_000;
 const SLOWED_BY = 0.1;
-/** A node that is behind gives its leaderships away after 2 s; a fault that ended is heard of with the next frames. */
+/**
+ * A node whose clock is behind transfers its leaderships after 2 s. Nodes detect the end of a fault from the next
+ * frames.
+ */
 const AFTERWARDS_MS = 2_000;
 
 export interface Disturbance {

@@ -1,7 +1,7 @@
 /**
- * What a chaos run does to a cluster of real processes. Each fault ends by itself; `heal` ends them all. At most a minority
- * is down, cut off or standing still at a time, so that what a run demands of availability is fair; but for a `blackout`,
- * after which everything acknowledged has to be there.
+ * The faults that a chaos run injects into a cluster of real processes. Each fault ends on its own, and `heal` ends all
+ * of them. At most a minority of the nodes is down, partitioned or paused at a time, so that the availability checks
+ * are fair. The exception is `blackout`, after which all acknowledged writes must still exist.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -46,50 +46,59 @@ export interface PlayedFault {
 type Range = readonly [number, number];
 const DOWN_MS: Range = [300, 4_000];
 const CUT_MS: Range = [500, 6_000];
-/** Between two nodes alone: also long enough for their commands to go by way of a third one. */
+/**
+ * The duration of a partition between just two nodes. It can be long enough for their commands to be relayed through a
+ * third node.
+ */
 const CUT_PAIR_MS: Range = [500, 20_000];
 const PAUSE_MS: Range = [100, 8_000];
-/** Now and then: longer than anybody waits. */
+/** An occasional pause that is longer than any timeout. */
 const LONG_PAUSE_MS: Range = [8_000, 30_000];
-/** Between two turns of a partition that comes and goes. */
+/** The time between state changes of a flapping partition. */
 const FLAP_MS: Range = [30, 300];
 const DELAY_MS: Range = [5, 60];
 const BYTES_PER_SECOND = [256 * 1024, 1024 * 1024, Infinity] as const;
-/** Of the packets on connections to a node. */
+/** The fraction of packets to drop on connections to a node. */
 const LOST_SHARES = [0.01, 0.1, 0.4] as const;
 const SLOW_DISK_MS = [5, 50, 300, 2_500] as const;
-/** From "nothing at all" to "so little that a node refuses writes, but gets by". */
+/** Free disk space, from none at all to so little that a node rejects writes but keeps running. */
 const ROOM_BYTES = [0, 100_000, 1_000_000, 100_000_000] as const;
 const JUMPS_MS = [1_000, 60_000, 3_600_000, 86_400_000] as const;
 const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
-/** Between two clock faults: what the one did to keys' times is over before the next (expiry-bounds.ts). */
+/**
+ * The pause between clock faults, so that one fault's effect on expiry ends before the next fault starts
+ * (expiry-bounds.ts).
+ */
 const CLOCK_REST_MS = 3_000;
 /** A hand-over is short, so other faults would seldom hit one by chance. These are aimed at it, if the run has them. */
 const AIMED_FAULTS: readonly FaultName[] = ['kill', 'power', 'partition', 'one-way', 'pause'];
 const AIM_CHANCE = 0.7;
 const ABORT_CHANCE = 0.1;
 const AIMED_PHASES = ['creating', 'copying', 'cleaning'];
-/** From the start of the phase that is aimed at. */
+/** Measured from the start of the targeted phase. */
 const AIM_DELAY_MS: Range = [0, 200];
 
 export class Nemesis {
   readonly played: PlayedFault[] = [];
-  /** Faults that could not be undone: a node that ended itself, or didn't come back. */
+  /** Faults that couldn't be undone, because a node exited or didn't come back. */
   readonly failures: string[] = [];
-  /** Places of the nodes that something is wrong with. */
+  /** Positions of the nodes that have an active fault. */
   private readonly hurt = new Set<number>();
   private readonly underWay = new Set<Promise<void>>();
-  /** The one whose disk loses what it had called safe: docs/internals/spec.md promises to survive a minority. */
+  /**
+   * The only node whose disk loses data that it reported as durable. docs/internals/spec.md guarantees that the cluster
+   * survives this on a minority.
+   */
   private readonly weak: number;
   private clockFreeAtMs = 0;
   private isRolling = false;
   private isHandingOver = false;
   private isHealing = false;
-  /** The place whose node is removed for another; 0: none. */
+  /** The position of the node that is being replaced, or 0 if there is none. */
   private exchanged = 0;
-  /** Places whose nodes are emptied, and come back. */
+  /** Positions of the nodes that are being drained temporarily. */
   private readonly drained = new Set<number>();
-  /** All nodes are to lose their power, or have: nothing else is hurt meanwhile. */
+  /** Whether a blackout is pending or in progress. No other faults are injected during that time. */
   private isDark = false;
 
   constructor(
@@ -102,7 +111,7 @@ export class Nemesis {
     this.weak = prng.between(1, cluster.size);
   }
 
-  /** Begins one fault, or none when enough is hurt already. */
+  /** Starts one fault, unless too many are already active. */
   strike(): void {
     const kind = this.draw();
     this.track(kind, this.play(kind));
@@ -117,7 +126,7 @@ export class Nemesis {
     void run.then(() => this.underWay.delete(run));
   }
 
-  /** Half of the time what was played least: some kinds seldom find their moment. */
+  /** Half of the time, picks the least used kind of fault, because some kinds rarely get a chance to run. */
   private draw(): FaultName {
     const { prng, kinds, played } = this;
     if (prng.chance(0.5)) return prng.pick(kinds);
@@ -126,7 +135,7 @@ export class Nemesis {
     return prng.pick(kinds.filter((kind) => countOf(kind) === least));
   }
 
-  /** All faults are over. */
+  /** Resolves when all faults have ended. */
   async heal(): Promise<void> {
     this.isHealing = true;
     while (this.underWay.size > 0) await Promise.all(this.underWay);
@@ -162,7 +171,7 @@ export class Nemesis {
     }
   }
 
-  /** Nothing happens when that node is hurt already, or as many as may be. */
+  /** Does nothing if the node already has a fault, or if the maximum number of nodes have faults. */
   private async hurtNode(kind: FaultName, place: number): Promise<void> {
     if (!this.mayHurt(place)) return;
     this.hurt.add(place);
@@ -243,7 +252,10 @@ export class Nemesis {
     this.cluster.ail(place, {});
   }
 
-  /** Alone, or together with another node where that leaves a majority: then a shard may have its own on the smaller side. */
+  /**
+   * Isolates the node, possibly together with a second node if the rest still form a majority. In that case, a shard's
+   * majority may be on the smaller side.
+   */
   private async partition(place: number): Promise<void> {
     const { prng, hurt } = this;
     const companions = this.places().filter((other) => this.mayHurt(other));
@@ -278,7 +290,10 @@ export class Nemesis {
     } while (performance.now() < endMs);
   }
 
-  /** One node's at a time: most clocks that a node hears are right then, also where others are down. */
+  /**
+   * Changes only one node's clock at a time, so that most clocks that a node can observe are correct, even if other
+   * nodes are down.
+   */
   private async moveClock(): Promise<void> {
     if (this.nowMs() < this.clockFreeAtMs) return;
     this.clockFreeAtMs = Infinity;
@@ -286,7 +301,7 @@ export class Nemesis {
     this.clockFreeAtMs = this.nowMs() + CLOCK_REST_MS;
   }
 
-  /** The power of the whole machine room, within a third of a second. Counted for each node. */
+  /** Cuts the power to all nodes within a third of a second. Counts as one fault per node. */
   private async blackOut(): Promise<void> {
     if (this.isDark) return;
     this.isDark = true;
@@ -297,7 +312,10 @@ export class Nemesis {
     await Promise.all(all).finally(() => (this.isDark = false));
   }
 
-  /** One node at a time: all that it holds has to find room on the others. Its place is empty for a while, which counts as hurt. */
+  /**
+   * Replaces one node at a time, because all of its data must fit on the other nodes. Its position is empty for a
+   * while, which counts as a fault.
+   */
   private async exchange(): Promise<void> {
     const place = this.prng.between(1, this.cluster.size);
     if (this.exchanged !== 0 || this.drained.has(place)) return;
@@ -305,7 +323,7 @@ export class Nemesis {
     await this.hurtNode('exchange', place).finally(() => (this.exchanged = 0));
   }
 
-  /** Not of a node that is removed meanwhile: to take it back would end its removal. */
+  /** Skips a node that is being removed, because putting it back in service would cancel the removal. */
   private async drainAndReturn(place: number): Promise<void> {
     if (this.exchanged === place || this.drained.has(place)) return;
     this.drained.add(place);
@@ -314,7 +332,7 @@ export class Nemesis {
     );
   }
 
-  /** The cluster runs one at a time. */
+  /** The cluster runs only one hand-over at a time. */
   private async handOver(kind: HandOverFault): Promise<void> {
     if (this.isHandingOver) return;
     this.isHandingOver = true;
@@ -329,7 +347,10 @@ export class Nemesis {
     }).finally(() => (this.isHandingOver = false));
   }
 
-  /** In a random phase of a hand-over, it may abort the plan, and hurt the coordinator or the leader of the source or the target. */
+  /**
+   * In a random phase of a hand-over, may abort the plan and inject a fault into the coordinator, the source's leader
+   * or the target's leader.
+   */
   private async disturb(plan: number): Promise<void> {
     const { cluster, prng } = this;
     const phases = AIMED_PHASES.slice(prng.below(AIMED_PHASES.length));
@@ -350,7 +371,10 @@ export class Nemesis {
     if (prng.chance(ABORT_CHANCE)) await cluster.wish({ action: 'abort', plan });
   }
 
-  /** All nodes, one after the other, whatever else goes on: each as soon as it may be hurt. Counted for each node. */
+  /**
+   * Restarts all nodes in turn, alongside any other faults. Each restarts as soon as the fault limit allows. Counts as
+   * one fault per node.
+   */
   private async rollingRestart(): Promise<void> {
     if (this.isRolling) return;
     this.isRolling = true;
@@ -364,7 +388,7 @@ export class Nemesis {
     }
   }
 
-  /** What comes to nothing, and says so by `false`, was not played. */
+  /** If `run` returns false, the fault had no effect and isn't counted. */
   private async during(kind: FaultName, node: number, run: () => Promise<boolean | void>): Promise<void> {
     const fault: PlayedFault = { kind, node, fromMs: this.nowMs(), untilMs: 0 };
     this.played.push(fault);

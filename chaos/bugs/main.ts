@@ -1,7 +1,6 @@
 /**
- * `npm run chaos:bugs`: whether chaos runs find what they are for. Each build with a rule broken on purpose
- * (planted-bugs.ts) is hurt for a while, and a checker that knows the rule has to refuse the run; the build as it ships has to
- * pass under all those faults.
+ * `npm run chaos:bugs` verifies that chaos runs detect bugs. Each build with a planted bug (planted-bugs.ts) runs under
+ * faults, and a checker for the broken rule must fail the run. The unmodified build must pass under the same faults.
  */
 import { parseArgs } from 'node:util';
 
@@ -19,7 +18,7 @@ const HELP = `npm run chaos:bugs -- [options]
   --help
 Exit code 0 only if each was found by a checker of its rule, and the build as it ships passed.`;
 const NODES = 5;
-/** No further run begins behind it. */
+/** No new run starts after this time. */
 const HUNT_MS_MAX = 120_000;
 
 const { values } = parseArgs({
@@ -31,7 +30,7 @@ const { values } = parseArgs({
   },
 });
 
-/** The names of the checks that refused the run. */
+/** Returns the names of the checks that failed. */
 async function refusals(
   chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts'>,
   seed: number,
@@ -48,7 +47,9 @@ async function refusals(
   }
 }
 
-/** Run after run, until one finds it or the time is over: what faults meet is up to the machine. */
+/**
+ * Repeats runs until one detects the bug or time runs out, because what a fault hits depends on the machine's timing.
+ */
 async function hunt(name: BugName): Promise<boolean> {
   const { rule, faults, workloads, seenBy, evicts = false } = PLANTED_BUGS[name];
   const beganMs = performance.now();
@@ -64,7 +65,7 @@ async function hunt(name: BugName): Promise<boolean> {
   return witnesses.length > 0;
 }
 
-/** Once as clusters are by default, and once where they evict. */
+/** Runs once with the default configuration and once with eviction. */
 async function passesUnbroken(): Promise<boolean> {
   const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
   let hasPassed = true;

@@ -1,7 +1,7 @@
 /**
- * Builds of the server with one rule broken on purpose, to prove that a chaos run would see it. Each is what is built with
- * a place or two edited (chaos/processes/edited-build.ts): the released package has no switch for any of it. With a bug go the
- * faults that give it its moment and the clients that it hurts.
+ * Server builds with one deliberately broken rule each, which prove that a chaos run would detect such a bug. Each is
+ * the normal build with one or two edits (chaos/processes/edited-build.ts), so the released package has no switch that
+ * enables them. Each bug lists the faults that trigger it and the workloads that it affects.
  */
 import type { Edit } from '../processes/edited-build.js';
 import type { WorkloadName } from '../clients/workloads.js';
@@ -24,14 +24,14 @@ export const BUGS = [
 export type BugName = (typeof BUGS)[number];
 
 export interface PlantedBug {
-  /** The rule that holds without it. */
+  /** The rule that the bug breaks. */
   readonly rule: string;
   readonly edits: readonly Edit[];
   readonly faults: readonly FaultName[];
   readonly workloads: readonly WorkloadName[];
-  /** It shows where the cluster evicts. */
+  /** The bug only appears if the cluster evicts keys. */
   readonly evicts?: true;
-  /** The checkers of whom at least one has to see it; who else complains doesn't count. */
+  /** At least one of these checkers must detect the bug. Failures of other checkers don't count. */
   readonly seenBy: readonly string[];
 }
 
@@ -51,7 +51,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         from: 'state.reads.add(context);',
         to: "state.outbox.reads.push({ kind: 'confirmed', context, index: state.log.commit });",
       },
-      // Else it would lead on for a second at most, and hardly ever meet a reader in that time.
+      // Otherwise the node would remain leader for at most a second, and would rarely serve a read in that time.
       { file: 'raft/tick.js', from: 'state.options.checkQuorum && !isQuorumActive(state)', to: 'false' },
     ],
     faults: ['partition', 'pause'],

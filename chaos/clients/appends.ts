@@ -23,9 +23,9 @@ import {
 } from './transaction-client.js';
 import type { Floor } from './workers.js';
 
-/** Of each type. Few enough for frequent conflicts, but not so few that transactions run one at a time. */
+/** Active keys per type. Few enough for frequent conflicts, but not so few that transactions run one at a time. */
 const ACTIVE_KEYS = 8;
-/** Then a new key takes its place, which keeps reads short. */
+/** After this many appends a key is replaced, which keeps reads short. */
 const APPENDS_PER_KEY = 32;
 const STEPS_MAX = 4;
 const TEXTS_MAX = 3;
@@ -91,7 +91,7 @@ function drawSteps(prng: Prng, keys: ActiveKeys, count = prng.between(2, STEPS_M
 
 const drawReads = (prng: Prng, keys: ActiveKeys): ListStep[] => keys.texts(prng).map(readOf);
 
-/** Reads some strings, and then appends to some of them. Leaving out the others invites write skew. */
+/** Reads some strings and then appends to a subset of them. Leaving the rest unchanged can expose write skew. */
 function drawUpdate(prng: Prng, keys: ActiveKeys): ListStep[] {
   const texts = keys.texts(prng);
   return [...texts.map(readOf), ...texts.slice(0, prng.between(1, 2)).map((key) => keys.appendTo(key))];
@@ -118,7 +118,7 @@ function scriptOf(steps: readonly ListStep[]): Words {
   ];
 }
 
-/** For the steps of `drawUpdate`. */
+/** Converts the steps from `drawUpdate` to a `Change`. */
 function changeOf(steps: readonly ListStep[]): Change {
   return (values) =>
     steps

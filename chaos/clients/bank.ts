@@ -1,6 +1,7 @@
 /**
- * The workload `bank`: clients move money between accounts and coins between purses, and audit all of a branch at once. The keys have no
- * hash tags, so nearly every request spans shards. chaos/verdict/check-bank.ts checks that no audit finds more or less than at the start.
+ * The `bank` workload. Clients move money between accounts and coins between purses, and audit a whole branch
+ * atomically. The keys have no hash tags, so nearly every request spans shards. chaos/verdict/check-bank.ts checks that
+ * every audit finds the initial totals.
  */
 import type { Prng } from '../../src/base/index.js';
 import {

@@ -1,7 +1,7 @@
 /**
- * A reader of a change feed as a near cache would be: it keeps a copy of the items by the events alone, each with the
- * value that is there when the event is read, and refuses what no feed may tell: a gap, a repetition, a change of what is
- * not there.
+ * Reads a change feed the way a near cache would. It maintains a copy of the items from the events alone, using the
+ * value that is current when each event is read. It rejects anything that a feed must never deliver: a gap, a
+ * duplicate, or a change to an item that doesn't exist.
  */
 import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
 import {
@@ -27,31 +27,35 @@ const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_OWNERSHIP = 20;
-/** In the length of a value. */
+/** A flag bit in a value's length. */
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
-/** Ends the number of a database in a name. No key has it, as each character of a key is a byte. */
+/**
+ * Terminates the database number in a name. No key contains this character, because each character of a key is a byte.
+ */
 const DATABASE_END = '\u0100';
-/** Of an item that a later change took the place of, which an event must tell, too. */
+/** Marks an item that was replaced by a later change. The feed must deliver an event for that change too. */
 const REPLACED = 'replaced by ';
 
 export class FeedCopy {
   items: Items = new Map();
   position: FeedPosition = FEED_START;
-  /** All of the position's entry was told: the copy is the state there. */
+  /**
+   * Whether all events of the entry at `position` were delivered, so that the copy equals the state at that position.
+   */
   isWhole = true;
   events = 0;
   /**
-   * Up to this entry the copy may lack values: of what a later change had replaced where it read, it has the version
-   * alone until it comes to that change.
+   * The copy may lack values up to this log entry. If a later change had already replaced an item when its event was
+   * read, the copy only has the item's version until it reaches that change.
    */
   owesUpTo = 0;
-  /** Told of each event, as text. */
+  /** Called with the text of each event. */
   onEvent: ((version: number, text: string) => void) | null = null;
   private readonly item = new Item();
   private readonly reader = new FeedEvents();
 
-  /** Goes on from a state that was taken. */
+  /** Resumes from a full copy of the state. */
   restart(position: FeedPosition, items: Items): void {
     this.position = position;
     this.items = new Map(items);
@@ -59,7 +63,7 @@ export class FeedCopy {
     this.owesUpTo = position.index;
   }
 
-  /** Takes what was read from its position on. */
+  /** Applies the events that were read from the copy's position. */
   take(answer: FeedAnswer, bytes: Uint8Array, start: number, end: number, itemOf: ItemOf): void {
     if (answer.kind !== 'changes' && answer.kind !== 'end') {
       refuseIf(end > start, `${answer.kind}, and bytes with it`);
@@ -84,7 +88,7 @@ export class FeedCopy {
     this.isWhole = answer.kind === 'end' || answer.isWhole;
   }
 
-  /** What differs from the state at this copy's position; null when nothing does. */
+  /** Describes how the copy differs from the state at its position. Returns null if they are equal. */
   differenceFrom(state: Items): string | null {
     const owes = this.position.index < this.owesUpTo;
     for (const [key, item] of state) {
@@ -106,7 +110,7 @@ export class FeedCopy {
     }
   }
 
-  /** False where the value is not to be had any more. */
+  /** Returns false if the value is no longer available. */
   private apply(itemOf: ItemOf): boolean {
     const { reader, items, item } = this;
     const { kind, version } = reader;
@@ -148,7 +152,10 @@ export class FeedCopy {
   }
 }
 
-/** A copy can't follow such events, since keys come and go without any. Its reader has to take a state. */
+/**
+ * A copy can't follow a hand-over, because keys appear and disappear without events. The reader must reload the full
+ * state.
+ */
 export function hasHandOver(events: Uint8Array): boolean {
   for (const event = new FeedEvents().reset(events); event.next();)
     if (event.kind === EventKind.handOver) return true;
@@ -206,7 +213,7 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   return items;
 }
 
-/** Of a large collection, it shows only how many records each tree has. */
+/** For a large collection, shows only the number of records in each tree. */
 function showItem(item: Item, recordCounts = item.forest?.trees.map(({ count }) => count) ?? []): string {
   const { version, expiryMs, type, valueBytes, valueStart, valueEnd } = item;
   const value = recordCounts.length > 0 ? recordCounts.join() : latin1(valueBytes, valueStart, valueEnd);

@@ -1,7 +1,7 @@
 /**
- * Reads what the pulse (pulse.ts) writes, at one node, five times a second, whether or not that node answered before. A
- * client that waits for its answers asks nothing while its node stands still, and so never sees what a leader says that slept
- * through its own deposition.
+ * Reads the keys that pulse.ts writes from one node, five times a second, without waiting for earlier replies. A client
+ * that waits for replies sends nothing while its node is paused, so it would never see the replies of a leader that was
+ * deposed during the pause.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -10,7 +10,7 @@ import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, type Floor, type RespConnection } from './workers.js';
 import type { Answer } from './workloads.js';
 
-/** Each time. */
+/** Reads per round. */
 const READS = 4;
 const FAILED: Answer = { status: 'fail', output: null };
 
@@ -21,7 +21,7 @@ export class ImpatientReader {
     private readonly floor: Floor,
     private readonly tags: readonly string[],
     private readonly prng: Prng,
-    /** Of its node, by place from 0 on. */
+    /** The node's zero-based position. */
     private readonly node: number,
   ) {}
 

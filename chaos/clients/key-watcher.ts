@@ -1,6 +1,6 @@
 /**
- * A watch of one prefix, and writers of such keys, for chaos/verdict/check-watch.ts. Every few seconds the watch is closed, and a new one
- * goes on from its position, as after a restart of its program.
+ * Watches one prefix and writes keys with that prefix, for chaos/verdict/check-watch.ts. Every few seconds the watch is
+ * closed and a new watch resumes from its position, as if the application had restarted.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
@@ -13,7 +13,7 @@ import { record, rest, type Floor } from './workers.js';
 
 const PREFIX = 'watched:';
 const KEYS = 24;
-/** Then there are new keys, so that each has a short history. */
+/** The keys are replaced at this interval, so that each key has a short history. */
 const EPOCH_MS = 4_000;
 const WRITERS = 4;
 const WRITE_PAUSE_MS_MAX = 300;
@@ -35,9 +35,9 @@ export interface WatchedWrite extends Span {
 }
 
 export interface WatchFindings {
-  /** Writes that were acknowledged after the watch had begun. */
+  /** Writes that were acknowledged after the watch started. */
   readonly writes: readonly WatchedWrite[];
-  /** In the order in which they came. */
+  /** In order of arrival. */
   readonly events: readonly WatchedChange[];
 }
 
@@ -47,21 +47,21 @@ export class KeyWatcher {
   private isEnding = false;
   private following = Promise.resolve();
 
-  /** `watch` is one of `beginWatch`. */
+  /** `watch` must come from `beginWatch`. */
   constructor(
     private readonly floor: Floor,
     private watch: Watch,
     private readonly prng: Prng,
   ) {}
 
-  /** Writes until the run is over. */
+  /** Writes until the run ends. */
   async run(): Promise<void> {
     this.following = this.follow();
-    this.following.catch(() => undefined); // `finish` tells of it
+    this.following.catch(() => undefined); // reported by `finish`
     await Promise.all(Array.from({ length: WRITERS }, (_, i) => this.write(this.prng.stream(`writer ${i}`))));
   }
 
-  /** Waits until the watch says that it has told every acknowledged change. */
+  /** Waits until the watch reports that it has delivered every acknowledged change. */
   async finish(): Promise<WatchFindings> {
     this.isEnding = true;
     await Promise.race([untilReady(this.watch), this.following]);
@@ -71,7 +71,7 @@ export class KeyWatcher {
     return { writes: this.writes, events: this.events };
   }
 
-  /** Ends the watch without waiting. Call it before the client is closed: else the watch would be opened again without end. */
+  /** Stops the watch without waiting. Call this before closing the client, or the watch would be reopened forever. */
   abandon(): void {
     this.isEnding = true;
     this.watch.close();
@@ -110,7 +110,7 @@ export class KeyWatcher {
   }
 }
 
-/** Resolves once it has begun in all shards. */
+/** Resolves once the watch has started on all shards. */
 export async function beginWatch(sdk: Floor['sdk']): Promise<Watch> {
   const watch = sdk.watch({ prefix: PREFIX, values: false });
   await untilReady(watch);

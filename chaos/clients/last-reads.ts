@@ -1,6 +1,6 @@
 /**
- * What is read when everything is healed: every key that anybody wrote to, so that what was lost late is missed, too. The
- * reads are part of the history; all members that the cluster lists are for check-sets.ts.
+ * The final reads, after all faults are healed. Every key that was written is read, so that late data loss is detected
+ * too. These reads are part of the history. The set members that the cluster lists are passed to check-sets.ts.
  */
 import type { HistoryStatus } from '../history/history-record.js';
 import { askSdk } from './sdk-calls.js';
@@ -10,9 +10,9 @@ import { isMember, MEMBERS } from './workloads.js';
 const AT_ONCE = 500;
 
 export interface LastReads {
-  /** Members by key: what its client was told when it was added. */
+  /** For each member's key, the status that the client received when it added the member. */
   readonly added: ReadonlyMap<string, HistoryStatus>;
-  /** Members that are there, with their counts. */
+  /** The members that exist, with their counts. */
   readonly found: ReadonlyMap<string, string>;
 }
 
@@ -42,7 +42,7 @@ async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, 
   return found;
 }
 
-/** As SCAN tells them at one node. */
+/** Lists the keys by running SCAN on one node. */
 async function list({ addresses, connectResp }: Floor): Promise<Set<string>> {
   const client = await connectResp(addresses()[0] as string);
   const keys = new Set<string>();

@@ -1,7 +1,7 @@
 /**
- * Clients with near caches. A writer counts rows of a database up, and then sets the cached value, deletes it, or invalidates its
- * tag. Readers, each with a client of its own, call `getOrLoad` all the time. All share one clock, so chaos/verdict/check-near.ts can
- * tell how old each answer was.
+ * Clients with near caches. A writer increments rows in a database, and then sets the cached value, deletes it, or
+ * invalidates its tag. Readers each have their own client and call `getOrLoad` continuously. They all share one clock,
+ * so chaos/verdict/check-near.ts can determine how stale each result was.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -9,12 +9,12 @@ import { QuorateError, type Prng } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { rest, type Floor } from './workers.js';
 
-/** The default. A shorter one needs more probes, and the nodes have enough to do. */
+/** The default. A lower bound needs more probes, and the nodes are already busy. */
 export const MAX_STALE_MS = 1_000;
 const NAMESPACE = 'near';
 const WAYS = ['set', 'delete', 'tag'] as const;
 const KEYS = WAYS.flatMap((way) => [1, 2].map((number) => ({ way, key: `${way}-${number}` })));
-/** Most copies get older than their bound before they are replaced. */
+/** Long enough that most copies outlive the staleness bound before they are replaced. */
 const WRITE_PAUSE_MS_MAX = 4_000;
 const READ_PAUSE_MS_MAX = 100;
 const LOAD_MS_MAX = 40;
@@ -31,12 +31,14 @@ export interface NearRead {
   readonly key: string;
   readonly count: number;
   readonly callMs: number;
-  /** A near hit on a copy that was read longer ago than the bound: only the watch can have vouched for it. */
+  /**
+   * Whether this was a near cache hit on a copy older than the bound. Only the watch can have kept such a copy valid.
+   */
   readonly reliesOnWatch: boolean;
 }
 
 export interface NearFindings {
-  /** Those of a key are in their order. */
+  /** The writes to each key are in order. */
   readonly writes: readonly NearWrite[];
   readonly reads: readonly NearRead[];
 }
@@ -46,7 +48,7 @@ export class NearClients implements NearFindings {
   readonly reads: NearRead[] = [];
   private readonly database = new Map<string, number>();
 
-  /** The readers are closed when the run is over. */
+  /** The readers are closed when the run ends. */
   constructor(
     private readonly floor: Floor,
     private readonly readers: readonly CacheClient[],

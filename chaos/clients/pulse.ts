@@ -1,7 +1,7 @@
 /**
- * Sends a write to every slot range five times a second, whether or not the last one was answered. So an outage is measured for as long as
- * it lasts, and doesn't hold up the writes to other ranges. (Clients that wait for their replies would all end up waiting for the one shard
- * that gives none.)
+ * Sends a write to every slot range five times a second, without waiting for earlier replies. This measures the full
+ * length of an outage, and the outage doesn't delay writes to other ranges. (Clients that wait for replies would all
+ * end up blocked on the one unavailable shard.)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -13,18 +13,18 @@ import { askSdk } from './sdk-calls.js';
 import { record, type Floor } from './workers.js';
 
 export const PULSE_MS = 200;
-/** Longer than a shard is to be away. */
+/** Longer than a shard should ever be unavailable. */
 const DEADLINE_MS = 3_000;
 const EPOCH_MS = 1_000;
 
-/** A new one each second for each range. */
+/** Each range gets a new key every second. */
 export function pulseKey(tag: string, nowNs: number): string {
   return `pulse:${tag}:${Math.floor(nowNs / 1e6 / EPOCH_MS)}`;
 }
 
 /**
- * One write to each range, so that a run begins neither with a client's first steps nor before each shard is led: a busy machine
- * may take a while for that.
+ * Writes once to each range, so that the run doesn't start until the client has warmed up and every shard has a leader.
+ * That can take a while on a busy machine.
  */
 export async function warmUp(sdk: CacheClient, ranges: readonly SlotRange[]): Promise<void> {
   const write = async (tag: string): Promise<boolean> =>
@@ -34,7 +34,7 @@ export async function warmUp(sdk: CacheClient, ranges: readonly SlotRange[]): Pr
   );
 }
 
-/** Ends when the run is over and every write has its outcome. */
+/** Resolves when the run has ended and every write has an outcome. */
 export async function pulse(floor: Floor, ranges: readonly SlotRange[]): Promise<void> {
   const tags = tagsOf(ranges);
   const open = new Set<Promise<void>>();

@@ -16,7 +16,7 @@ import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } fro
 /** The prefix rules that the workload needs, by setting. */
 export const QUEUE_RULES = { 'rule:queue:*': 'evict=never', 'rule:queue:redelivered:*': 'redeliver=true' };
 
-/** For each kind. The two lists start in different shards. */
+/** Each kind of queue has these two lists, which start in different shards. */
 const LISTS = ['a', 'b'] as const;
 export const QUEUE_SLOTS = LISTS.map(slotOf);
 const PRODUCERS = 2;
@@ -34,7 +34,7 @@ const LOOK_AGAIN_MS = 500;
 const PAGE_JOBS = 1_000;
 
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
-/** Both destinations are with the list `a`, so jobs from `b` move across shards. */
+/** Both destinations are in the same slot as list `a`, so jobs from `b` move across shards. */
 const destinationOf = (key: string): string => `queue:taken:{a}:${key}`;
 /** A job is its id, a space and padding. */
 const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';

@@ -1,11 +1,11 @@
 /**
- * A tiny client of Redis' protocol (RESP2) over one connection, for tests against real processes. Commands may be sent
- * without waiting: replies come in order. A lost connection rejects what waits and everything later.
+ * A minimal RESP2 client with one connection, for tests against real processes. Commands may be pipelined, and replies
+ * arrive in order. If the connection is lost, all pending and later commands are rejected.
  */
 import net from 'node:net';
 import tls from 'node:tls';
 
-/** An error reply, as a value: tests look at its text. */
+/** An error reply. It is returned as a value, so that tests can inspect its text. */
 export class ReplyError {
   constructor(readonly text: string) {}
 }
@@ -32,7 +32,7 @@ export class RespClient {
     socket.on('close', () => this.lose(new Error('the connection was closed')));
   }
 
-  /** To `HOST:PORT`; with the certificate of a CA or with options, by TLS. */
+  /** Connects to `HOST:PORT`. Uses TLS if `secure` is a CA certificate or TLS options. */
   static connect(address: string, secure?: string | tls.ConnectionOptions): Promise<RespClient> {
     const colon = address.lastIndexOf(':');
     return new Promise((resolve, reject) => {
@@ -56,7 +56,7 @@ export class RespClient {
     });
   }
 
-  /** Bytes as they are, for what no client would send; the reply answers them. */
+  /** Sends raw bytes, for input that no real client would send, and returns the reply. */
   raw(bytes: string): Promise<Reply> {
     return new Promise((resolve, reject) => {
       this.waiting.push({ resolve, reject });
@@ -86,7 +86,7 @@ export class RespClient {
   }
 }
 
-/** One reply from `start`, or null while it isn't whole. */
+/** Parses one reply at `start`. Returns null if the reply is incomplete. */
 function parseReply(bytes: Buffer, start: number): { reply: Reply; end: number } | null {
   const lineEnd = bytes.indexOf('\r\n', start);
   if (lineEnd < 0) return null;

@@ -1,6 +1,6 @@
 /**
- * Commands as scripts, for clients under faults. The history treats them like the plain ones: whatever a script does on the way must never be
- * seen, and a script that fails must have changed nothing.
+ * Wraps commands in scripts for the chaos clients. The history treats them like plain commands: a script's intermediate
+ * writes must never be visible, and a failed script must not change anything.
  */
 /** A value that no reader may ever get. */
 const HALF_DONE = "redis.call('SET', KEYS[1], 'half done')";
@@ -12,13 +12,13 @@ ${HALF_DONE}
 redis.call('SET', KEYS[1], string.format('%d', sum))
 return sum`;
 const PLAIN = 'return redis.call(unpack(ARGV))';
-/** Tells the value in its error, after it has written another one. */
+/** Overwrites the value, and then fails with an error that contains the original value. */
 const FAILING_GET = `
 local value = redis.call('GET', KEYS[1])
 ${HALF_DONE}
 error({err = value and 'HELD ' .. value or 'EMPTY now'})`;
 
-/** The command `words` of one key as a script: `op` is what the history calls it. */
+/** Wraps the single-key command `words` in a script. `op` is the operation's name in the history. */
 export function asScript<T extends string | number>(op: string, words: readonly T[]): (T | string)[] {
   return ['EVAL', scriptOf(op), '1', words[1] as T, ...words];
 }
@@ -29,7 +29,7 @@ function scriptOf(op: string): string {
   return op === 'put' ? PUT : PLAIN;
 }
 
-/** The value that the error of such a read tells; undefined for another error. */
+/** Extracts the value from a `FAILING_GET` error. Returns undefined for any other error. */
 export function valueInError(text: string): string | null | undefined {
   if (text.startsWith('EMPTY ')) return null;
   return /^HELD (.*) script: /su.exec(text)?.[1];

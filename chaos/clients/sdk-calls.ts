@@ -1,10 +1,10 @@
-/** One operation of a history as a call of the SDK, and the SDK's answer as the history tells it. */
+/** Converts a history operation to an SDK call, and the SDK's result to the history's format. */
 import { QuorateError } from '../../src/base/index.js';
 import type { CacheClient, CallOptions } from '../../src/client/index.js';
 import { toldValue } from './values.js';
 import type { Answer, Asked } from './workloads.js';
 
-/** By the SDK's promise, all else was certainly not applied. */
+/** The SDK guarantees that a request that fails with any other code wasn't applied. */
 export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
 
 export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOptions = {}): Promise<Answer> {

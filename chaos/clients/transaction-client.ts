@@ -15,7 +15,7 @@ export type Outcome<T> =
 /** Turns the values that a transaction has read into the keys and values to write. */
 export type Change = (values: readonly (string | null)[]) => readonly (readonly [string, string])[];
 
-/** Many, since each waits while one of its shards is down. */
+/** There are many clients, because a client blocks while one of its shards is down. */
 const CLIENTS = 16;
 const PAUSE_MS_MAX = 300;
 /** A pipeline's requests may each wait for a lock. */
@@ -23,7 +23,7 @@ const REPLY_MS_MAX = 20_000;
 /** A client moves to another node now and then, so that every node drives transactions. */
 const RECONNECT_CHANCE = 0.01;
 
-/** Runs a workload's clients until the run is over. `step` returns the outcome of its last request. */
+/** Runs a workload's clients until the run ends. `step` returns the outcome of its last request. */
 export async function runTransactionClients(
   floor: Floor,
   prng: Prng,
@@ -45,7 +45,7 @@ export async function runTransactionClients(
   await Promise.all(Array.from({ length: CLIENTS }, (_, i) => loop(prng.stream(`client ${i}`))));
 }
 
-/** Requests that are started together form a pipeline. A reply that no fault explains is thrown. */
+/** Requests that are started together form a pipeline. Throws on a reply that no fault can explain. */
 export class TransactionClient {
   private connection: Promise<RespConnection | null> | null = null;
 
@@ -138,7 +138,7 @@ async function outcomeOf<T>(call: Promise<T>): Promise<Outcome<T>> {
   }
 }
 
-/** Tries until the request is acknowledged, on a cluster without faults. It must be safe to repeat. */
+/** Retries until the request is acknowledged, on a cluster without faults. The request must be idempotent. */
 export async function insist<T>(
   floor: Floor,
   prng: Prng,

@@ -1,21 +1,21 @@
 /**
- * Values of a chaos run, small and large. A history has a small value as it is, and of a large one its length and hash: whole
- * values of several MiB would not fit into memory, and the check compares no more than whether two are the same.
+ * The values that a chaos run writes. The history stores small values verbatim, but only the length and hash of large
+ * values. Values of several MiB wouldn't all fit in memory, and the checker only compares values for equality.
  */
 import { createHash } from 'node:crypto';
 
 /**
- * With its headers such a value is a frame that is not copied (`COPIED_FRAME_BYTES_MAX`). Larger ones would not cross the
- * slowest links of a run before their deadline.
+ * With its headers, a value of this size makes a frame that is too large to be copied (`COPIED_FRAME_BYTES_MAX`).
+ * Larger values wouldn't cross a run's slowest links before their deadline.
  */
 export const VALUE_BYTES_MAX = 2 * 1024 * 1024;
-/** Longer ones are told by their hash. */
+/** Longer values are recorded by their hash. */
 const WHOLE_CHARACTERS_MAX = 256;
 const LINE_BYTES = 4096;
 
 /**
- * A value of so many bytes, different from all others as its name is. No two of its lines are the same, so that a piece in the
- * wrong place shows in the hash.
+ * Returns a value of the given size that is unique to `name`. All of its lines differ, so a misplaced piece changes the
+ * hash.
  */
 export function largeValue(name: string, bytes: number): string {
   const lines: string[] = [];
@@ -23,7 +23,7 @@ export function largeValue(name: string, bytes: number): string {
   return lines.join('').slice(0, bytes);
 }
 
-/** The value as a history has it. */
+/** Returns the value in the form that the history stores. */
 export function toldValue(value: string): string {
   if (value.length <= WHOLE_CHARACTERS_MAX) return value;
   const hash = createHash('sha256').update(value).digest('hex').slice(0, 24);

@@ -1,6 +1,7 @@
 /**
- * Clients of a chaos run, on real sockets: each a closed loop that asks, waits and records what it was told. Redis clients
- * go to any node and change it when it is lost; SDK clients share one connection to the cluster.
+ * The clients of a chaos run, which use real sockets. Each is a closed loop that sends a request, waits, and records
+ * the reply. Redis clients connect to any node and switch nodes when the connection is lost. SDK clients share one
+ * connection to the cluster.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -16,7 +17,7 @@ import { draw, twinOf, workloadOf, type Answer, type Asked, type ClientWorkload 
 
 const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
-/** Many that try again at once keep nodes that start from getting ready. */
+/** If many clients retry immediately, they keep starting nodes from becoming ready. */
 export const AFTER_FAILURE_MS = 300;
 
 export type RespConnection = Pick<RespClient, 'call' | 'close'>;
@@ -33,7 +34,7 @@ export interface Floor {
   isOver: boolean;
 }
 
-/** Asks, and records what was asked and told. The client's number is not to be used again after an unknown outcome. */
+/** Sends a request and records it with its reply. A client number must not be reused after an unknown outcome. */
 export async function record(
   { history, nowNs }: Floor,
   client: number,
@@ -48,7 +49,7 @@ export async function record(
     expected: null,
     ttlMs: asked.ttlMs ?? 0,
     callNs: nowNs(),
-    // One at a time for each client: time orders them.
+    // Each client has one request in flight at a time, so real time orders its requests.
     connection: client,
     position: 0,
     order: 'none',
@@ -61,29 +62,29 @@ export async function record(
   return told;
 }
 
-/** What one client asks for. */
+/** The requests that one client sends. */
 export interface Duty {
   readonly workloads: readonly ClientWorkload[];
-  /** Between an answer and the next request. */
+  /** The maximum pause between a reply and the next request. */
   readonly pauseMsMax: number;
 }
 
-/** What all clients but a few share. */
+/** The default for most clients. */
 export function usualDuty(workloads: readonly ClientWorkload[]): Duty {
   return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX };
 }
 
-/** Transactions are played through Redis' protocol. */
+/** Transactions only run over the Redis protocol. */
 export function sdkDuty(workloads: readonly ClientWorkload[]): Duty {
   return usualDuty(workloads.filter((name) => name !== 'transaction'));
 }
 
-/** Seldom: a large value takes as much as hundreds of small ones. */
+/** These requests are infrequent, because one large value costs as much as hundreds of small values. */
 export const LARGE_DUTY: Duty = { workloads: ['large'], pauseMsMax: 3_000 };
-/** Nobody rests for longer without a look at whether the run is over. */
+/** The longest a client sleeps before checking whether the run has ended. */
 const REST_MS_MAX = 100;
 
-/** Ends early when the run is over. */
+/** Returns early if the run ends. */
 export async function rest(floor: Floor, durationMs: number): Promise<void> {
   const endMs = performance.now() + durationMs;
   for (let leftMs = durationMs; leftMs > 0 && !floor.isOver; leftMs = endMs - performance.now())
@@ -124,7 +125,7 @@ export abstract class Worker {
 
   protected close(): void {}
 
-  /** What was drawn, with what only this kind of client can ask for. */
+  /** Adds the options that only this kind of client supports to a generated request. */
   protected refine(asked: Asked): Asked {
     return asked;
   }
@@ -132,7 +133,7 @@ export abstract class Worker {
   protected abstract ask(asked: Asked): Promise<Answer>;
 }
 
-/** Through the SDK: writes in sessions, changes that depend on a version, and reads of every consistency. */
+/** An SDK client. It uses session writes, version-conditional writes, and reads at every consistency level. */
 export class SdkWorker extends Worker {
   protected override refine(asked: Asked): Asked {
     return asked.op === 'get' ? { ...asked, ...drawConsistency(this.prng) } : asked;
@@ -143,16 +144,19 @@ export class SdkWorker extends Worker {
   }
 }
 
-/** No reply: the connection broke, or nothing came in time. */
+/** There was no reply, because the connection broke or the request timed out. */
 const LOST = Symbol('lost');
 
-/** Definite refusals: certainly never appended. A value may be too large for the memory that its shard has so far. */
+/**
+ * Errors that guarantee that the command was never appended to the log. A value may be too large for its shard's
+ * current memory budget.
+ */
 export const REFUSALS = /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
 
-/** Commands that are sent as a script. */
+/** The probability that a command is sent as a script. */
 const SCRIPT_CHANCE = 0.15;
 
-/** Over Redis' protocol, at one node until that is lost. */
+/** A Redis protocol client. It stays on one node until the connection is lost. */
 export class RespWorker extends Worker {
   private connection: RespConnection | null = null;
 
@@ -189,7 +193,7 @@ export class RespWorker extends Worker {
   }
 }
 
-/** Sends the request; the reply to a transaction is an array with those for both keys of the pair. */
+/** Sends the request. The reply to a transaction is an array with the replies for both keys of the pair. */
 function callFor(connection: RespConnection, asked: Asked, isScript: boolean): Promise<Reply> {
   if (workloadOf(asked.key) !== 'transaction') {
     const words = wordsOf(asked);
@@ -204,7 +208,7 @@ function callFor(connection: RespConnection, asked: Asked, isScript: boolean): P
   return Promise.all(replies).then((all) => all[3] as Reply);
 }
 
-/** Versions are never told over Redis' protocol, so that nothing here compares them. */
+/** The Redis protocol never returns versions, so none of these commands compares them. */
 function wordsOf({ op, key, value, text = String(value), ttlMs }: Asked): (string | number)[] {
   const ending = ttlMs === undefined ? [] : ['PX', ttlMs];
   switch (op) {

@@ -1,22 +1,24 @@
 /**
- * What the clients of a chaos run ask for, by workload. Keys are new every few seconds, so that each has a history short
- * enough to be decided. No two writes of a run write the same, but for counts.
+ * The requests that chaos clients send, by workload. Keys are replaced every few seconds, so that each key's history is
+ * short enough to check. Except for counters, no two writes in a run write the same value.
  *
- * | workload | keys | shows |
+ * | Workload | Keys | Detects |
  * |---|---|---|
- * | register | few, set, read and deleted by all | lost writes, stale reads |
- * | counter | few, counted up by all | writes that were applied twice |
- * | transaction | pairs, both counted up by all in one transaction, through Redis' protocol alone | transactions that took effect in part, twice, or not at all |
- * | cas | few, changed where their version is still the one that was read | decisions by two leaders |
- * | set | a new one for each member, counted up once, and read in the end | members lost, added twice, or made up (chaos/verdict/check-sets.ts) |
- * | ttl | few, set where they are absent, with a time to live | values gone too early, or back from the dead |
- * | steady | some, written once and never changed, read all the time | keys that are shown as absent by a replica that is not up to date |
- * | large | three, with values up to the largest that is allowed; few requests | values that are cut off or mixed up, and how the cluster copes with them |
- * | bank | accounts and purses in many shards, with clients of their own (bank.ts) | transactions that are seen or applied in part |
- * | append | lists and strings in many shards, with clients of their own (appends.ts) | transactions that have no serial order |
- * | queue | lists of jobs, with clients of their own (queues.ts) | jobs that are lost, duplicated or out of order |
- * | backup | those of the others | backups and points in time that are not one moment of the cluster (../backups.ts) |
- * | feed | those of the others | changes that are told twice, out of order, or not at all (chaos/feeds/feed-readers.ts) |
+ * | register | a few, which all clients set, read and delete | lost writes, stale reads |
+ * | counter | a few, which all clients increment | writes that were applied twice |
+ * | transaction | pairs, incremented in one Redis transaction | partial, duplicated or lost transactions |
+ * | cas | a few, changed only if their version still matches | decisions by two leaders |
+ * | set | one per member, incremented once, read at the end | lost, duplicated or phantom members |
+ * | ttl | a few, set with a TTL if absent | values that expire early or reappear |
+ * | steady | several, written once and read constantly | lagging replicas that report keys as missing |
+ * | large | three, rarely used, with values up to the maximum size | truncated or mixed values, overload |
+ * | bank | accounts and purses in many shards (bank.ts) | partially visible or partially applied transactions |
+ * | append | lists and strings in many shards (appends.ts) | transactions that have no serial order |
+ * | queue | lists of jobs (queues.ts) | lost, duplicated or reordered jobs |
+ * | backup | the other workloads' keys (../backups.ts) | inconsistent backups and point-in-time restores |
+ * | feed | the other workloads' keys (../feeds/feed-readers.ts) | duplicated, reordered or missing changes |
+ *
+ * `bank`, `append` and `queue` have their own clients. chaos/verdict/check-sets.ts checks `set`.
  */
 import type { Prng } from '../../src/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../history/history-record.js';
@@ -41,7 +43,7 @@ export type WorkloadName = (typeof WORKLOADS)[number];
 /** These check that several keys change together, which eviction would break. */
 export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append'];
 
-/** Somebody has to write, and large values alone are too few requests. */
+/** At least one workload must write, and `large` alone sends too few requests. */
 export function clientWorkloads(workloads: readonly WorkloadName[]): readonly ClientWorkload[] {
   const chosen = CLIENT_WORKLOADS.filter((name) => workloads.includes(name));
   return chosen.some((name) => name !== 'large') ? chosen : ['register', ...chosen];
@@ -50,40 +52,42 @@ export function clientWorkloads(workloads: readonly WorkloadName[]): readonly Cl
 const EPOCH_MS = 4_000;
 const KEYS = 12;
 const TTL_MS: readonly [number, number] = [800, 2_000];
-/** Longer than clients look at a key: none of them may see it go. */
+/** Longer than a key stays in use, so no client may see it expire. */
 const LONG_TTL_MS: readonly [number, number] = [8_000, 12_000];
-/** Of `steady`: over all shards, and long enough for snapshots to be sent meanwhile. */
+/** The number of `steady` keys. They cover all shards, and stay in use long enough for snapshots to be sent. */
 const STEADY_KEYS = 48;
 const STEADY_EPOCH_MS = 60_000;
-/** Always the same, so that large values don't pile up. */
+/** These keys are never replaced, so that large values don't pile up. */
 const LARGE_KEYS = 3;
-/** Each up to twice as large as the one before: as many small ones as large ones. */
+/** Sizes double this many times, so that small and large values are equally common. */
 const LARGE_DOUBLINGS = 8;
 
-/** What a client was answered. `output` is null for an absent key. */
+/** The reply that a client received. `output` is null for a missing key. */
 export interface Answer {
   readonly status: HistoryStatus;
   readonly output: HistoryValue;
   readonly version?: number;
 }
 
-/** `ReadConsistency` on a `get`. */
+/** The `ReadConsistency` fields apply to `get`. */
 export interface Asked extends Partial<ReadConsistency> {
   readonly op: HistoryOp;
   readonly key: string;
   readonly value?: HistoryValue;
-  /** What is sent, where the history tells a value by its hash. */
+  /** The value to send, if the history only records its hash. */
   readonly text?: string;
   readonly ttlMs?: number;
   readonly expectedVersion?: number;
 }
 
-/** What a client brings along when it draws. */
+/** The client state that is needed to generate a request. */
 export interface Drawer {
   readonly prng: Prng;
   readonly nowMs: number;
   readonly unique: () => string;
-  /** Of the keys that it read; undefined: not known, or never told over its protocol. */
+  /**
+   * The version of a key that the client has read. Undefined if it is unknown or the protocol doesn't return versions.
+   */
   readonly versionOf: (key: string) => number | undefined;
 }
 
@@ -100,7 +104,7 @@ export function draw(workload: ClientWorkload, { prng, nowMs, unique, versionOf 
       const expectedVersion = versionOf(key);
       if (expectedVersion !== undefined && prng.chance(0.7))
         return { op: 'cas', key, value: unique(), expectedVersion };
-      // Now and then somebody writes who compares nothing.
+      // Occasionally write unconditionally.
       return prng.chance(0.9) ? { op: 'get', key } : { op: 'put', key, value: unique() };
     }
     case 'set':
@@ -133,14 +137,14 @@ export function twinOf(key: string): string {
   return /[02468]$/.test(key) ? `twin:{${key}}` : `twin:${key}`;
 }
 
-/** What the keys of all members begin with. */
+/** The prefix of all member keys. */
 export const MEMBERS = 'set:';
 
 export function isMember(key: string): boolean {
   return key.startsWith(MEMBERS);
 }
 
-/** Of a key: null for what no workload wrote, but the harness for itself. */
+/** Returns a key's workload, or null for the harness's own keys. */
 export function workloadOf(key: string): ClientWorkload | null {
   return CLIENT_WORKLOADS.find((name) => key.startsWith(`${name}:`)) ?? null;
 }

@@ -1,6 +1,7 @@
 /**
- * How the clients of a chaos run reach its cluster. With `--secure` that is by TLS and as users: the harness is `admin`, and the
- * workers are a user with rules, so that each of their commands and scripts is checked. Only health checks stay plain.
+ * How chaos clients connect to the cluster. With `--secure`, they use TLS and authenticate. The harness is `admin`, and
+ * the workers use an account with ACL rules, so that each of their commands and scripts is checked. Only health checks
+ * remain unencrypted.
  */
 import { writeFileSync } from 'node:fs';
 
@@ -27,7 +28,7 @@ export interface ClusterAccess {
   readonly commandFlags: readonly string[];
   /** Users to add before the clients begin. */
   readonly users: readonly UsersRequest[];
-  /** The headers with which the harness asks for a node's metrics. */
+  /** The headers that the harness sends when it requests a node's metrics. */
   readonly httpHeaders: Readonly<Record<string, string>>;
   readonly sdkOptions: Partial<ConnectOptions>;
   readonly createControl: () => ReturnType<typeof createGrpcControlClient>;
@@ -69,7 +70,7 @@ export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
       createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(ADMIN)),
     async connectResp(address) {
       const client = await RespClient.connect(address, ca);
-      // As libraries do, it doesn't wait. If the login fails, so do the commands behind it.
+      // Like client libraries, this doesn't wait for the reply. If the login fails, the following commands fail too.
       client.call('AUTH', WORKER.user, WORKER.password).catch(() => undefined);
       return client;
     },

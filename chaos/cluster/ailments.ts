@@ -1,19 +1,19 @@
 /**
- * What is wrong with one node's disk and clock: the word of the harness to the module that it starts each server with
- * (chaos/preload/main.ts). It stands in a file beside the data directory, so that it holds for the node's next start as well.
+ * The disk and clock faults of one node. The harness passes them to the module that it preloads into each server
+ * (chaos/preload/main.ts). They are stored in a file next to the data directory, so they persist across restarts.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 
 export interface Ailments {
-  /** Every write and fsync takes so much longer. */
+  /** Extra latency for every write and fsync. */
   readonly slowMs: number;
-  /** An fsync or `O_DSYNC` write that begins hangs until the power cut: its bytes are written, but not durable. */
+  /** Every new fsync or `O_DSYNC` write hangs until the power cut. Its bytes are written but not durable. */
   readonly holdsSyncs: boolean;
-  /** What is free on the disk; used up by writes, and there anew with each start. Null: as much as there is. */
+  /** The free disk space. Writes use it up, and each restart resets it. Null means that no limit is imposed. */
   readonly roomBytes: number | null;
-  /** The wall clock is so far ahead; negative: behind. */
+  /** How far the wall clock is ahead. A negative value means that it is behind. */
   readonly clockAheadMs: number;
-  /** And goes so much faster than it should, since `clockSinceMs` of the true clock. 1: as it should. */
+  /** The clock's speed relative to real time, starting at the real time `clockSinceMs`. 1 is normal speed. */
   readonly clockRate: number;
   readonly clockSinceMs: number;
 }
@@ -34,7 +34,7 @@ export function ailmentsPath(data: string): string {
 export function tellAilments(data: string, ailments: Ailments): void {
   const file = ailmentsPath(data);
   writeFileSync(`${file}.tmp`, JSON.stringify(ailments));
-  renameSync(`${file}.tmp`, file); // never read half written
+  renameSync(`${file}.tmp`, file); // so that a partial file is never read
 }
 
 export function readAilments(data: string): Ailments {

@@ -50,7 +50,10 @@ function journalBatches(data: string): Flippable[] {
     .map(({ changes }) => ({ path, offset: changes.byteOffset - file.byteOffset, bytes: changes.length }));
 }
 
-/** Hits the journal, the state, a generation or a checkpoint. Returns what it flipped; null if there is nothing to flip. */
+/**
+ * Flips a bit in the journal, the state, a generation or a checkpoint. Returns what it flipped, or null if there is
+ * nothing to flip.
+ */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
   const tables = storeFolders(data).flatMap((folder) => pathsIn(folder, /\.ldb$/));
   const stores = [...logs, ...tables.map(wholeFile)];

@@ -1,7 +1,7 @@
 /**
- * A server process of a chaos run: the program as it ships, with a disk and a clock that can be hurt
- * (docs/decisions/0020-hurting-a-shipped-server.md). Its place in the run stays the same; its id changes when it has to
- * begin anew with an empty directory.
+ * A server process in a chaos run: the released program, with fault injection for its disk and clock
+ * (docs/decisions/0020-hurting-a-shipped-server.md). Its position (`place`) in the run is fixed, but its id changes if
+ * it has to start over with an empty directory.
  */
 import { rmSync } from 'node:fs';
 
@@ -18,9 +18,11 @@ export interface ChaosNodeOptions {
   readonly preload: string;
   /** The build that it runs. */
   readonly program: string;
-  /** Flags besides those that every node has. */
+  /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
-  /** Its data directory, by name: another node may still run at its place. */
+  /**
+   * The name of its data directory. This is explicit because another node may still be running at the same position.
+   */
   readonly folder: string;
 }
 
@@ -34,7 +36,7 @@ export class ChaosNode extends ServerNode {
     this.ail({});
   }
 
-  /** What is wrong with it from now on; nothing else is. */
+  /** Replaces the node's disk and clock faults. */
   ail(ailments: Partial<Ailments>): void {
     tellAilments(this.folder, { ...WELL, ...ailments });
   }
@@ -48,17 +50,17 @@ export class ChaosNode extends ServerNode {
     super.start(['env', ...variables]);
   }
 
-  /** The exit code of a process that ended; null while it runs, and of one that was killed. */
+  /** The process's exit code. Null if it is still running or was killed. */
   get exitCode(): number | null {
     return this.running?.process.exitCode ?? null;
   }
 
-  /** How it ended, in a word. */
+  /** A short description of how the process exited. */
   get end(): string {
     return String(this.running?.process.signalCode ?? this.exitCode);
   }
 
-  /** By an assertion of LevelDB, say. */
+  /** Whether the process aborted, for example on a LevelDB assertion. */
   get hasAborted(): boolean {
     return this.running?.process.signalCode === 'SIGABRT';
   }

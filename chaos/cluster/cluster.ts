@@ -1,4 +1,6 @@
-/** The cluster that a chaos run hurts: real server processes of the built package, each behind our proxies (links.ts). */
+/**
+ * The cluster under test in a chaos run: real server processes from the built package, each behind a proxy (links.ts).
+ */
 import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,49 +26,56 @@ import { shardsWithSlots } from '../slot-ranges.js';
 import { findLocks } from '../verdict/check-locks.js';
 import { findZombies } from '../verdict/check-zombies.js';
 
-/** At the start of a run. */
+/** The initial number of shards. */
 const SHARDS = 16;
 const CALL_MS = 5_000;
 const READY_MS = 60_000;
 const PLAN_MS = 120_000;
-/** All replicas of a node move, while others are hurt. */
+/** Long enough to move all of a node's replicas while other nodes have faults. */
 const REMOVAL_MS = 300_000;
-/** As a supervisor would wait before it starts a process again. */
+/** The delay before restarting a process, as a supervisor would use. */
 const AGAIN_MS = 500;
-/** A node that is not empty by then, since others are hurt, is let in again half-way. */
+/**
+ * If faults on other nodes keep a drain from finishing in this time, the partly drained node is put back in service.
+ */
 const DRAIN_MS = 40_000;
-/** Between two looks at the cluster. */
+/** The interval for polling the cluster. */
 const LOOK_AGAIN_MS = 250;
 /** Exit codes of a server (docs/reference/cli.md). */
 const DISK_FAILED = 74;
 const REFUSED = 78;
-/** An fsync takes this long when the power goes. */
+/** How long an fsync hangs before the power is cut. */
 const HELD_MS = [30, 300] as const;
-/** From a look at the logs to the kill before a bit is flipped in them: many times what the watermark is behind. */
+/**
+ * The delay between inspecting the logs and killing the node to flip a bit in them. It is many times the watermark's
+ * lag.
+ */
 const WATERMARK_MS = 500;
 
-/** What all nodes of a run are alike in. */
+/** The configuration that all nodes in a run share. */
 export interface ServerKind {
   /** The build that they run. */
   readonly program: string;
-  /** Flags besides those that every node has. */
+  /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
   readonly access: ClusterAccess;
 }
 
 export class ChaosCluster {
   readonly links = new Links();
-  /** Nodes that ended by themselves, or badly: the run goes on, and has failed. */
+  /** Unexpected or unclean node exits. The run continues, but counts as failed. */
   readonly mishaps: string[] = [];
   private readonly control: ReturnType<ClusterAccess['createControl']>;
-  /** By place; the id of the node that runs there is in `ids`. */
+  /** Indexed by position. The node ids are in `ids`. */
   private readonly nodes: ChaosNode[] = [];
   private readonly ids: number[] = [];
-  /** Places of nodes whose disks were damaged: they may abort later on, and refuse their directory after that. */
+  /**
+   * Positions of nodes whose disks were corrupted. These nodes may abort later, and then reject their data directory.
+   */
   private readonly damaged = new Set<number>();
-  /** Places of nodes that were stopped, and not started since. */
+  /** Positions of nodes that are currently stopped. */
   private readonly stopped = new Set<number>();
-  /** Data directories of all nodes that there ever were. */
+  /** The data directories of all current and former nodes. */
   private readonly folders: string[] = [];
 
   private constructor(
@@ -77,7 +86,7 @@ export class ChaosCluster {
     this.control = server.access.createControl();
   }
 
-  /** Started, founded, and led: a busy machine may take a while for that. */
+  /** Starts the nodes, creates the cluster and waits for leaders. That can take a while on a busy machine. */
   static async begin(
     sandbox: Sandbox,
     size: number,
@@ -87,7 +96,7 @@ export class ChaosCluster {
     const cluster = new ChaosCluster(sandbox, note, server);
     // A copy, since a build during the run replaces dist/.
     copyFileSync(path.join(sandbox.program, '../../chaos/preload.js'), cluster.preload);
-    // Node ids go by address, hence by port, among nodes that found a cluster together.
+    // Bootstrap nodes get their ids in address order, which here means port order.
     const ports = (await nodePorts(size)).sort((a, b) => a.grpc - b.grpc);
     for (const [i, own] of ports.entries()) {
       const join = ports.filter((other) => other !== own);
@@ -110,7 +119,7 @@ export class ChaosCluster {
     return this.nodes.length;
   }
 
-  /** Of the nodes themselves: clients of Redis' protocol go past the proxies. */
+  /** The nodes' direct addresses. Redis clients bypass the proxies. */
   get respAddresses(): string[] {
     return this.nodes.map(({ resp }) => resp);
   }
@@ -150,7 +159,7 @@ export class ChaosCluster {
     return this.nodes.map(({ folder }) => folder);
   }
 
-  /** Also those of nodes that others took the place of. */
+  /** Includes the directories of nodes that were replaced. */
   allDataFolders(): readonly string[] {
     return this.folders;
   }
@@ -161,7 +170,7 @@ export class ChaosCluster {
     await until(async () => (await this.ask('config', request)) !== null, `${name} is ${value}`);
   }
 
-  /** 0: the node does not run. */
+  /** The pid is 0 for a node that isn't running. */
   pids(): number[] {
     return this.nodes.map(({ running }) => (running === null || running.isEnded ? 0 : running.pid));
   }
@@ -181,19 +190,21 @@ export class ChaosCluster {
       this.mishaps.push(`node ${place} was asked to stop, and ended with ${node.end}`);
   }
 
-  /** Until it is ready. One that ends with `allowed` is started again, as a supervisor would. */
+  /**
+   * Starts a node and waits until it is ready. If it exits with the code `allowed`, restarts it as a supervisor would.
+   */
   async start(place: number, allowed?: number): Promise<void> {
     this.stopped.delete(place);
     this.node(place).start();
     await this.untilReady(place, allowed);
   }
 
-  /** What is wrong with the disk and the clock of a node from now on; nothing else is. */
+  /** Replaces a node's disk and clock faults. */
   ail(place: number, ailments: Partial<Ailments>): void {
     this.node(place).ail(ailments);
   }
 
-  /** Its disk is full for a while; a node that ends itself for it is started again, and again. */
+  /** Makes a node's disk full for a while. The node is restarted every time it exits because of that. */
   async fillDisk(place: number, roomBytes: number, durationMs: number): Promise<void> {
     const node = this.node(place);
     node.ail({ roomBytes });
@@ -207,8 +218,8 @@ export class ChaosCluster {
   }
 
   /**
-   * In the middle of an fsync: kill -9, and what was not durable is gone. Without the wait there would hardly ever be
-   * anything of that kind.
+   * Runs kill -9 in the middle of an fsync and discards the data that wasn't durable. Without waiting for an fsync,
+   * there would rarely be any such data.
    */
   async cutPower(place: number, prng: Prng): Promise<void> {
     this.ail(place, { holdsSyncs: true });
@@ -220,7 +231,7 @@ export class ChaosCluster {
       this.note(`power cut: ${file.slice(this.sandbox.folder.length + 1)} lost ${bytes} bytes`);
   }
 
-  /** Killed, a bit of its disk flipped, and started. */
+  /** Kills a node, flips a bit on its disk, and restarts it. */
   async corrupt(place: number, prng: Prng): Promise<void> {
     await this.keep(place);
     const node = this.node(place);
@@ -234,7 +245,10 @@ export class ChaosCluster {
     await this.keep(place);
   }
 
-  /** A disk that fails again and again has its node drained. Here it is taken back: a run has more to damage there. */
+  /**
+   * The cluster drains a node whose disk fails repeatedly. This puts the node back in service, so that the run has more
+   * data to corrupt there.
+   */
   private async keep(place: number): Promise<void> {
     const id = this.ids[place - 1] ?? 0;
     const node = (await this.look())?.nodes.find((known) => known.id === id);
@@ -242,7 +256,10 @@ export class ChaosCluster {
       await this.wish({ action: 'undrain', node: id });
   }
 
-  /** Whether each replica on a node is a voter that has all it acknowledged: until then its shard has one less. */
+  /**
+   * Whether each replica on a node is a voter that has everything it acknowledged. Until then, its shard is one replica
+   * short.
+   */
   private async isWhole(place: number): Promise<boolean> {
     const status = await this.askNode(this.node(place), 'status', {}, CALL_MS);
     const cluster = await this.look();
@@ -260,12 +277,12 @@ export class ChaosCluster {
     );
   }
 
-  /** 0: nobody says so. */
+  /** Returns 0 if no node reports a coordinator. */
   async coordinator(): Promise<number> {
     return this.leaderOf(META_GROUP);
   }
 
-  /** The place of the node that leads a group; 0 if none is known. */
+  /** Returns the position of a group's leader, or 0 if it is unknown. */
   async leaderOf(group: number): Promise<number> {
     const cluster = await this.look();
     const node =
@@ -273,12 +290,12 @@ export class ChaosCluster {
     return this.ids.indexOf(node ?? 0) + 1;
   }
 
-  /** As whoever coordinates tells it; null when nobody answers. */
+  /** Returns the coordinator's view of the cluster, or null if no node responds. */
   async look(): Promise<ClusterResponse | null> {
     return this.ask('cluster', { forwarded: false });
   }
 
-  /** A replica of some shard goes to a node without one; false where that came to nothing. */
+  /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if nothing came of it. */
   async moveAnything(prng: Prng): Promise<boolean> {
     const cluster = await this.look();
     if (cluster === null) return false;
@@ -295,7 +312,7 @@ export class ChaosCluster {
     return answer !== null && answer.plan !== null;
   }
 
-  /** Emptied, as far as that goes within a while, and let in again; false where that was refused. */
+  /** Drains a node for a limited time, and then puts it back in service. Returns false if the drain was rejected. */
   async drainAndReturn(place: number): Promise<boolean> {
     const node = this.ids[place - 1] ?? 0;
     if ((await this.wish({ action: 'drain', node })) === null) return false;
@@ -312,8 +329,8 @@ export class ChaosCluster {
   }
 
   /**
-   * A new node joins, and one that is well is removed for good. In this order: a cluster with no more nodes than replicas
-   * of each shard can't do without any of them (docs/operations/maintenance.md#remove-a-node).
+   * Adds a new node, and then permanently removes a healthy node. The order matters, because a cluster with only as
+   * many nodes as replicas per shard can't spare a node (docs/operations/maintenance.md#remove-a-node).
    */
   async exchange(place: number): Promise<void> {
     const node = this.node(place);
@@ -326,7 +343,7 @@ export class ChaosCluster {
     this.forget(node);
   }
 
-  /** Everything is at rest: all nodes ready, no plan open. */
+  /** Waits until all nodes are ready and no plan is in progress. */
   async settle(): Promise<void> {
     for (const place of this.damaged) await this.untilReady(place);
     for (const { number, running, end } of this.nodes)
@@ -346,12 +363,12 @@ export class ChaosCluster {
     );
   }
 
-  /** Nodes that believe what is no longer true (chaos/verdict/check-zombies.ts), once that has not changed for a while. */
+  /** Describes the nodes whose view of the cluster is still outdated after a while (chaos/verdict/check-zombies.ts). */
   zombies(withinMs: number): Promise<string[]> {
     return this.lastingProblems(findZombies, withinMs);
   }
 
-  /** Locks and commit records of transactions across shards that are still there after this time. */
+  /** Describes the locks and commit records of cross-shard transactions that remain after this time. */
   locks(withinMs: number): Promise<string[]> {
     return this.lastingProblems(findLocks, withinMs);
   }
@@ -373,7 +390,7 @@ export class ChaosCluster {
     }
   }
 
-  /** Shards whose replicas differ, in words. */
+  /** Describes the shards whose replicas differ. */
   async verify(): Promise<string[]> {
     const cluster = await this.look();
     if (cluster === null) return ['nobody tells which shards there are'];
@@ -401,7 +418,7 @@ export class ChaosCluster {
     return node;
   }
 
-  /** Nobody is at home there any more. */
+  /** Cleans up after a node that is permanently gone. */
   private forget(node: ChaosNode): void {
     for (const port of [node.ports.peer, node.ports.grpc]) this.links.remove(port);
     node.wipe();
@@ -424,7 +441,7 @@ export class ChaosCluster {
     await until(isBack, `node ${place} is ready again`, READY_MS);
   }
 
-  /** As a supervisor would. Where a damaged directory is refused for good, a new node takes its place. */
+  /** Restarts a node as a supervisor would. If it keeps rejecting its corrupt directory, a new node replaces it. */
   private async startAgain(place: number, allowed?: number): Promise<void> {
     const node = this.node(place);
     if (node.running?.isEnded !== true) return;
@@ -444,7 +461,10 @@ export class ChaosCluster {
     await this.remove(lost);
   }
 
-  /** A new node, with an empty directory, at the place of one that ended for good, or is about to be removed. */
+  /**
+   * Starts a new node with an empty directory at the position of a node that has permanently failed or is about to be
+   * removed.
+   */
   private async join(place: number): Promise<void> {
     const old = this.node(place);
     this.damaged.delete(place);
@@ -484,12 +504,12 @@ export class ChaosCluster {
     );
   }
 
-  /** Null if it was refused, or nobody answered. */
+  /** Returns null if the request was rejected or no node responded. */
   wish(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 
-  /** The first answer of any node. */
+  /** Returns the first response from any node. */
   private async ask<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],

@@ -38,7 +38,10 @@ function undoPath(data: string): string {
   return `${data}.undo`;
 }
 
-/** The matching paths in a folder, in the order of their leading numbers. A running node may remove the folder at any time. */
+/**
+ * The matching paths in a directory, sorted by their leading numbers. A running node may remove the directory at any
+ * time.
+ */
 export function pathsIn(folder: string, pattern: RegExp): string[] {
   try {
     const names = readdirSync(folder).filter((name) => pattern.test(name));
@@ -71,7 +74,7 @@ export function sizeOf(path: string): number {
 
 export class DurableNotes {
   private readonly lines = new Map<string, { readonly number: number; bytes: number }>();
-  /** Lines of files that are gone. */
+  /** Unused lines, which belonged to deleted files. */
   private readonly free: number[] = [];
   private readonly file: number;
   /** The in-place writes that aren't durable yet, oldest first. */
@@ -79,7 +82,7 @@ export class DurableNotes {
   /** The number of the newest in-place write. */
   lastOverwrite = 0;
 
-  /** A life begins: what is there by now counts as durable. */
+  /** Called at process start. Everything that already exists counts as durable. */
   constructor(private readonly data: string) {
     rmSync(undoPath(data), { recursive: true, force: true });
     mkdirSync(undoPath(data));
@@ -148,8 +151,8 @@ export class DurableNotes {
 }
 
 /**
- * Cuts the power after the process was killed. Each file keeps what was fsynced. Of each other write it keeps as many bytes as
- * `tear` returns, from none to all. Returns how many bytes each file has lost.
+ * Simulates a power cut after the process was killed. Each file keeps what was fsynced. For every other write, `tear`
+ * returns how many of its bytes survive, from none to all. Returns how many bytes each file lost.
  */
 export function cutPower(data: string, tear: (bytes: number) => number): Map<string, number> {
   const lost = new Map<string, number>();

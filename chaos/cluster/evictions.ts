@@ -1,13 +1,13 @@
 /**
- * What the nodes of a chaos run evicted, as each noted it (chaos/preload/eviction-notes.ts). Without such a note no key may be
- * absent that a client did not delete.
+ * Reads the evictions that the nodes recorded during a chaos run (chaos/preload/eviction-notes.ts). A key that no
+ * client deleted may only be missing if there is such a record.
  */
 import { existsSync, readFileSync } from 'node:fs';
 
 import type { Edit } from '../processes/edited-build.js';
 import type { Eviction } from '../history/evictions.js';
 
-/** Has a server tell what it is about to evict. */
+/** Makes a server report what it is about to evict. */
 export const TELL_EVICTIONS: Edit = {
   file: 'kv/requests/internal-commands.js',
   from: 'let removed = 0;',
@@ -19,7 +19,7 @@ export interface NotedEviction {
   readonly key: string;
   readonly version: number;
   readonly value: string;
-  /** Of the machine's monotonic clock, as text: too large for a number of JSON. */
+  /** The machine's monotonic time. It is a string because it is too large for a JSON number. */
   readonly atNs: string;
 }
 
@@ -27,7 +27,7 @@ export function evictionsPath(data: string): string {
   return `${data}.evictions`;
 }
 
-/** `beganNs`: of the machine's monotonic clock when the history began. */
+/** `beganNs` is the machine's monotonic time at the start of the history. */
 export function readEvictions(dataFolders: readonly string[], beganNs: bigint): Eviction[] {
   const files = dataFolders.map(evictionsPath).filter((file) => existsSync(file));
   return firstNotes(
@@ -36,7 +36,10 @@ export function readEvictions(dataFolders: readonly string[], beganNs: bigint): 
   );
 }
 
-/** Every replica notes the same evictions, and some again after a restart: the first note of each counts. */
+/**
+ * Every replica records the same evictions, and records some again after a restart. Only the first record of each
+ * counts.
+ */
 export function firstNotes(texts: readonly string[], beganNs: bigint): Eviction[] {
   const found = new Map<string, Eviction>();
   for (const line of texts.flatMap((text) => text.split('\n'))) {
@@ -50,7 +53,7 @@ export function firstNotes(texts: readonly string[], beganNs: bigint): Eviction[
   return [...found.values()];
 }
 
-/** Null for half a line, of a node that was killed while it wrote: it had not evicted anything yet. */
+/** Returns null for a partial line. Its node was killed while writing it, before the eviction happened. */
 function parse(line: string): NotedEviction | null {
   if (!line.startsWith('{') || !line.endsWith('}')) return null;
   return JSON.parse(line) as NotedEviction;

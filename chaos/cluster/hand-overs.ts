@@ -14,7 +14,7 @@ export type HandOverFault = (typeof HAND_OVER_FAULTS)[number];
 /** How often the shard of a queue is chosen. Its lists are the only collections, and the only keys with blocked clients. */
 const QUEUE_CHANCE = 0.4;
 const LOOK_AGAIN_MS = 50;
-/** It may have to start over after each fault. */
+/** A hand-over may have to start over after each fault. */
 const HAND_OVER_MS_MAX = 300_000;
 
 export function isHandOverFault(kind: string): kind is HandOverFault {
@@ -25,7 +25,7 @@ function isWaitingHandOver(plan: PlanInfo): boolean {
   return !isEnded(plan) && plan.handOver?.phase === 'waiting';
 }
 
-/** A request that moves whole ranges. Null if the shards allow none of this kind. */
+/** Returns a request that moves whole ranges, or null if the current shards don't allow this kind of hand-over. */
 export function chooseHandOver(
   kind: HandOverFault,
   allShards: readonly ShardSlots[],
@@ -62,7 +62,7 @@ export function chooseHandOver(
   return { action: 'moveSlots', firstSlot, lastSlot, to: target.id, force: true };
 }
 
-/** Returns the plan once it is as wanted, or has ended. Null if the cluster no longer lists it. */
+/** Returns the plan once it reaches the desired state or finishes. Returns null if the cluster no longer lists it. */
 export async function followPlan(
   cluster: Pick<ChaosCluster, 'look'>,
   id: number,

@@ -1,22 +1,22 @@
 /**
- * The network between real nodes, as it can be hurt without any rights: every node advertises 127.0.0.2, where a proxy of
- * ours passes connections on to the node itself. Nodes call from addresses of their own (chaos/preload/own-address.ts), so a proxy
- * knows both ends of each connection between nodes, and can hold back either direction. What is held back is not lost: it
- * comes late, as TCP would have it.
+ * Injects network faults between real nodes without needing root. Every node advertises 127.0.0.2, where a proxy
+ * forwards connections to the node. Each node connects from its own source address (chaos/preload/own-address.ts), so
+ * the proxy can identify both ends of a connection and block either direction. Blocked data isn't lost. It arrives
+ * late, as it would with TCP.
  */
 import net from 'node:net';
 
 import { Passage, type Slowness } from './passage.js';
 
-/** What the nodes advertise. */
+/** The address that the nodes advertise. */
 export const PROXY_HOST = '127.0.0.2';
 const NODE_HOST = '127.0.0.1';
-/** What the node at a place calls from. */
+/** The source address of the node at a position. */
 export const callerAddress = (place: number): string => `${CALLERS}${place}`;
 const CALLERS = '127.0.1.';
 const FAST: Slowness = { delayMs: 0, bytesPerSecond: Infinity };
 
-/** The ends of a passage between nodes, by their places. */
+/** The positions of the nodes at both ends of a passage. */
 interface Ends {
   readonly from: number;
   readonly to: number;
@@ -25,11 +25,13 @@ interface Ends {
 export class Links {
   private readonly servers = new Map<number, net.Server>();
   private readonly passages = new Map<Passage, Ends | null>();
-  /** `from>to`, by how many faults. */
+  /** The number of faults that block each `from>to` direction. */
   private readonly cuts = new Map<string, number>();
   private readonly slow = new Set<Slowness>();
 
-  /** `place` is that of the node that listens on the port. What clients and administrators say is passed on as it comes. */
+  /**
+   * `place` is the position of the node that listens on the port. Client and admin traffic is forwarded without faults.
+   */
   add(port: number, place: number): Promise<void> {
     return this.listen(port, (near) => {
       const far = this.dial(port);
@@ -40,7 +42,7 @@ export class Links {
     });
   }
 
-  /** Nobody is at home there any more. */
+  /** Removes the proxy of a node that is permanently gone. */
   remove(port: number): void {
     this.servers.get(port)?.close();
     this.servers.delete(port);
@@ -54,7 +56,7 @@ export class Links {
     this.change(from, to, -1);
   }
 
-  /** All links between nodes get this slow, until what is returned is called. */
+  /** Slows down all links between nodes until the returned function is called. */
   slowDown(slowness: Slowness): () => void {
     this.slow.add(slowness);
     return () => void this.slow.delete(slowness);
@@ -75,7 +77,7 @@ export class Links {
     return ends !== null && (this.cuts.get(`${ends.from}>${ends.to}`) ?? 0) > 0;
   }
 
-  /** The worst of all that is wrong at once. */
+  /** The worst values among all active faults. */
   private slowness(): Slowness {
     let [delayMs, bytesPerSecond] = [0, Infinity];
     for (const one of this.slow) {

@@ -1,7 +1,7 @@
 /**
- * Packets between nodes that are lost for good, which a proxy can't do: a rule of nftables on the loopback device, for one port
- * of the run. It takes root and the tool `nft`. A shell holds the rule, and takes it away once told so or when we are gone,
- * whatever ended us.
+ * Drops packets between nodes, which a proxy can't do. It adds an nftables rule for one port on the loopback device,
+ * which requires root and the `nft` tool. A shell process owns the rule, and removes it on request or when the harness
+ * exits for any reason.
  */
 import { spawn, spawnSync } from 'node:child_process';
 
@@ -11,14 +11,14 @@ echo set
 read -r _
 nft delete table inet "$2"`;
 
-/** Why packets can't be lost here; null: they can. */
+/** Returns the reason why packet loss isn't available on this machine, or null if it is available. */
 export function whyNoPacketLoss(): string | null {
   const { error, status } = spawnSync('nft', ['list', 'tables'], { stdio: 'ignore' });
   if (error !== undefined) return 'it takes the tool nft (Debian: apt-get install nftables)';
   return status === 0 ? null : 'it takes root';
 }
 
-/** Of the packets from and to a port this share is lost, until what is returned is called. */
+/** Drops the given fraction of the packets to and from a port, until the returned function is called. */
 export async function losePackets(port: number, share: number): Promise<() => Promise<void>> {
   const table = `quorate_chaos_${port}`;
   const rule = (end: string): string =>

@@ -1,24 +1,24 @@
 /**
- * One direction of a connection through a proxy of ours. Bytes come out in the order in which they came in, whatever the
- * delay and the rate are by then; a passage that is cut reads no more, so that its sender sees what a dead network shows:
- * nothing, and a socket that fills up.
+ * One direction of a proxied connection. Bytes stay in order even if the delay or the rate changes. A blocked passage
+ * stops reading, so the sender sees what it would see on a dead network: no response, and a socket buffer that fills
+ * up.
  */
 import type { Socket } from 'node:net';
 
-/** How bad the network is. */
+/** The simulated network conditions. */
 export interface Slowness {
   readonly delayMs: number;
-  /** Of each direction of each connection. */
+  /** The limit for each direction of each connection. */
   readonly bytesPerSecond: number;
 }
 
-/** More than this under way: the sender waits. */
+/** The sender has to wait while more than this is in flight. */
 const UNDER_WAY_BYTES_MAX = 256 * 1024;
 
 export class Passage {
   private readonly underWay: { readonly bytes: Buffer; readonly dueMs: number }[] = [];
   private underWayBytes = 0;
-  /** When the last byte is through: the next ones come after it. */
+  /** When the last queued byte will have been sent. New bytes are queued after it. */
   private freeAtMs = 0;
   private timer: NodeJS.Timeout | null = null;
   private isCut = false;

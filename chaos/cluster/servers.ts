@@ -1,4 +1,4 @@
-/** What the servers of a chaos run are: which build, with how much memory, and how they answer linearizable reads. */
+/** Configures the servers of a chaos run: their build, their memory limit, and how they serve linearizable reads. */
 import type { Sandbox } from '../processes/process-cluster.js';
 import { makeEditedBuild } from '../processes/edited-build.js';
 import { PLANTED_BUGS } from '../bugs/planted-bugs.js';
@@ -10,13 +10,13 @@ import type { ChaosOptions } from '../evidence.js';
 
 type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed'>;
 
-/** Of each node. The first is far more than the clients write. */
+/** Per-node limits. The first is far more than the clients write. */
 const MEMORY_MAX_BYTES = 256 * 1024 * 1024;
 const LITTLE_MEMORY_BYTES = 96 * 1024 * 1024;
-/** Less than the new keys of some seconds, also on a busy machine. */
+/** Fewer than the keys that are created in a few seconds, even on a busy machine. */
 const FEW_ITEMS = 500;
 
-/** What bounds the process of a node, too (chaos/verdict/check-resources.ts). */
+/** This also bounds the memory of a node's process (chaos/verdict/check-resources.ts). */
 export function memoryMaxBytes({ evicts }: Pick<Chosen, 'evicts'>): number {
   return evicts ? LITTLE_MEMORY_BYTES : MEMORY_MAX_BYTES;
 }
@@ -27,12 +27,12 @@ export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAcce
   return { program: programFor(sandbox, chosen), settings: [...settings, ...access.serverFlags], access };
 }
 
-/** Every other seed relies on leases. A planted bug has its rule with `quorum`. */
+/** Every other seed uses leases. Planted bugs use `quorum`, because their rules apply to that mode. */
 function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
   return bug === null && seed % 2 === 1 ? 'lease' : 'quorum';
 }
 
-/** What is built, unless something of it has to be seen from outside, or a bug to be found. */
+/** Uses the normal build, unless the run needs instrumentation or a planted bug. */
 function programFor(sandbox: Sandbox, { workloads, bug, evicts }: Chosen): string {
   const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [TELL_EVICTIONS] : [])];
   const folder = sandbox.path('edited-build');

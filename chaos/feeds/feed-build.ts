@@ -1,4 +1,6 @@
-/** A build whose server processes have the door of feed-door.ts: what is built, and one line more. */
+/**
+ * Creates a server build that includes the feed socket from feed-door.ts. It is the normal build with one extra line.
+ */
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import type * as Esbuild from 'esbuild';
@@ -8,7 +10,7 @@ import { makeEditedBuild, type Edit } from '../processes/edited-build.js';
 const START = 'node.start((error) => {';
 const DOOR = "void import('../feed-door.js').then((door) => door.openFeedDoor(node, settings.data));";
 
-/** Makes it in a folder, with more edits if given; returns the script to run. */
+/** Creates the build in `folder`, with any additional edits. Returns the script to run. */
 export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
   const door: Edit = { file: 'roots/server.js', from: START, to: `${DOOR}\n    ${START}` };
   const program = makeEditedBuild(folder, door, ...more);

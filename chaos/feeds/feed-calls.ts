@@ -1,4 +1,7 @@
-/** What is asked and answered at the door to the change feeds of a server process (feed-door.ts): JSON, a line each way, a connection for each. */
+/**
+ * The protocol of a server's change feed socket (feed-door.ts). Each connection carries one JSON request line and one
+ * JSON response line.
+ */
 import type net from 'node:net';
 
 import type { FeedReply } from '../../src/group/index.js';
@@ -6,7 +9,7 @@ import type { FeedPosition } from '../../src/kv/index.js';
 
 export type FeedRequest =
   | { readonly group: number; readonly from: FeedPosition; readonly bytesMax: number }
-  /** The whole state, and where in the feed it stands. */
+  /** Requests the full state and its position in the feed. */
   | { readonly group: number; readonly from: null };
 
 /** Bytes are in base64. */
@@ -28,15 +31,15 @@ export type FeedResponse =
       readonly items: readonly ToldItem[];
     }
   | { readonly kind: 'state'; readonly position: FeedPosition; readonly chunks: readonly string[] }
-  /** No replica of the shard is here, or it has nothing to tell at the moment. */
+  /** The node has no replica of the shard, or the replica can't serve the request right now. */
   | { readonly kind: 'elsewhere' };
 
-/** The socket of a node, beside its data folder. */
+/** The path of a node's socket, next to its data directory. */
 export function doorOf(dataFolder: string): string {
   return `${dataFolder}.feed`;
 }
 
-/** The one line that comes over a connection. */
+/** Calls `take` with the single line that a connection carries. */
 export function onLine(socket: net.Socket, take: (line: string) => void): void {
   const parts: string[] = [];
   socket.setEncoding('utf8');

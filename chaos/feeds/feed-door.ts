@@ -1,7 +1,7 @@
 /**
- * Runs inside the server processes of a chaos run with the workload `feed` (feed-build.ts puts it there), since the product
- * has no way yet to read a change feed from outside: a local socket at which the harness reads what readers in the
- * process would.
+ * A local socket through which the harness reads change feeds exactly as in-process readers would, because the product
+ * doesn't expose the raw feeds. It runs inside the servers of a chaos run with the `feed` workload, and feed-build.ts
+ * adds it to the build.
  */
 import { rmSync } from 'node:fs';
 import net from 'node:net';
@@ -17,9 +17,9 @@ const ELSEWHERE: FeedResponse = { kind: 'elsewhere' };
 
 export function openFeedDoor(node: Pick<Node, 'feed'>, dataFolder: string): void {
   const file = doorOf(dataFolder);
-  rmSync(file, { force: true }); // of a life that was killed
+  rmSync(file, { force: true }); // left over from a killed process
   const server = net.createServer((socket) => {
-    socket.on('error', () => undefined); // the harness went elsewhere
+    socket.on('error', () => undefined); // the harness disconnected
     onLine(socket, (line) => {
       socket.end(`${JSON.stringify(answer(node, JSON.parse(line) as FeedRequest))}\n`);
     });

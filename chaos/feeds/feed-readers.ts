@@ -1,7 +1,7 @@
 /**
- * A reader of each shard's change feed, with one position that it takes from node to node as they live and die. It keeps a
- * copy by the events alone (chaos/clients/feed-copy.ts refuses a gap, a repetition, what comes out of order), takes a state only
- * when it is told that it is too late, and in the end compares its copy with every replica.
+ * One reader for each shard's change feed. A reader keeps its position as it moves between nodes that fail and restart.
+ * It maintains a copy from the events alone (chaos/clients/feed-copy.ts rejects gaps, duplicates and reordering), and
+ * reloads the full state only when its position is too old. At the end, it compares its copy with every replica.
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,22 +13,22 @@ import { doorOf, onLine, type FeedRequest, type FeedResponse } from './feed-call
 const EVERY_MS = 100;
 const ANSWER_MS_MAX = 2_000;
 const BYTES_MAX = [100, 1_000, 100_000];
-/** So often a reader goes to another node although its own answers. */
+/** The probability that a reader switches nodes even though its current node is responding. */
 const MOVE_CHANCE = 0.05;
 
 export interface FeedFindings {
   readonly events: number;
   readonly moves: number;
-  /** Times that a reader was too late, and took a state. */
+  /** How many times a reader fell too far behind and reloaded the state. */
   readonly resyncs: number;
-  /** Replicas whose state was compared with a copy in the end. */
+  /** The number of replicas that were compared with a copy at the end. */
   readonly compared: number;
-  /** Shards of which there was none. */
+  /** Shards for which no replica was compared. */
   readonly uncompared: readonly number[];
   readonly violations: readonly string[];
 }
 
-/** null: nobody is there, the node ended, or it stands still. */
+/** Returns null if nothing is listening, or if the node has exited or is paused. */
 function ask(dataFolder: string, request: FeedRequest): Promise<FeedResponse | null> {
   return new Promise((resolve) => {
     const socket = net.connect(doorOf(dataFolder));
@@ -36,7 +36,7 @@ function ask(dataFolder: string, request: FeedRequest): Promise<FeedResponse | n
     socket.on('error', () => undefined); // `close` follows
     socket.on('close', () => {
       clearTimeout(timer);
-      resolve(null); // says nothing where the answer came before
+      resolve(null); // no effect if the response has already arrived
     });
     onLine(socket, (line) => {
       resolve(JSON.parse(line) as FeedResponse);
@@ -56,7 +56,7 @@ export class FeedReaderOfShard {
 
   constructor(
     private readonly group: number,
-    /** Of the nodes that there are at the moment. */
+    /** The current nodes' data directories. */
     private readonly folders: () => readonly string[],
     private readonly prng: Prng,
   ) {
@@ -71,7 +71,10 @@ export class FeedReaderOfShard {
     }
   }
 
-  /** Reads to the end at each node that has a replica, and compares. Nobody writes any more. */
+  /**
+   * Reads to the end of the feed on each node that has a replica, and compares the copy with it. All writes must have
+   * stopped.
+   */
   async compare(): Promise<void> {
     for (const folder of this.folders()) {
       this.folder = folder;

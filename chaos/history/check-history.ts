@@ -15,20 +15,20 @@ import {
 
 interface Recorded {
   readonly operation: RecordedOperation;
-  /** When it may have taken effect at the earliest. */
+  /** The earliest time at which the operation may have taken effect. */
   readonly earliestNs: number;
 }
 
 export interface HistoryFailure {
   readonly key: string;
   readonly what: string;
-  /** The search gave up: the key may be right or wrong. */
+  /** The search gave up, so it is unknown whether the key's history is valid. */
   readonly isUndecided: boolean;
-  /** The key's operations as lines, by call time: enough to check it again elsewhere. */
+  /** The key's operations as lines, ordered by call time. They are enough to repeat the check elsewhere. */
   readonly lines: string;
 }
 
-/** null when every key has an order that explains it. */
+/** Returns null if every key's history is linearizable. */
 export function checkHistory(
   history: Pick<History, 'operations'>,
   bounds: ExpiryBounds = NO_EXPIRY_SLACK,
@@ -60,16 +60,17 @@ export function checkHistory(
 }
 
 /**
- * A stale read must show what was there at some moment from its bound before the call to its return: for the check it
- * is a read that was called so much earlier. The bound is held by a node's own clock, which may be off by a thousandth.
+ * A stale read must return a value that existed at some time between its call minus the staleness bound and its return.
+ * The checker therefore treats it as a read that was called that much earlier. A node enforces the bound with its own
+ * clock, which may drift by 0.1%.
  */
 function earliestNs({ callNs, staleMs }: OpenOperation): number {
   return staleMs === undefined ? callNs : Math.max(0, callNs - Math.ceil(staleMs * 1.002e6));
 }
 
 /**
- * For each operation the last acknowledged one that its connection sent before it for this key, and that it must
- * follow: any, or any write, as the connection promises.
+ * For each operation, finds the last acknowledged operation on the same key and connection that it must follow.
+ * Depending on the connection's guarantee, that is either any operation or any write.
  */
 function connectionOrder(operations: readonly Recorded[]): (number | null)[] {
   const before = new Array<number | null>(operations.length).fill(null);

@@ -1,28 +1,28 @@
 /**
- * What one key may do: the sequential model behind the linearizability check. A pure step function from (state,
- * operation with its output) to the next state, or null when the output is impossible in that state.
+ * The sequential model of one key, used by the linearizability checker. A pure step function maps a state and an
+ * operation with its output to the next state, or to null if the output is impossible in that state.
  *
- * Expiry. A value with a time to live may vanish by itself (`fade`), but never before `earliestNs`, and nothing called
- * after `latestNs` finds it. Nothing in the history says when it vanished, so the outputs decide: that is a move of
- * its own, and from there only a write brings a value back. That is the rule "what one read saw as gone is gone on
- * every later leader".
+ * Expiry: A value with a TTL may disappear on its own (`fade`), but never before `earliestNs`, and no operation called
+ * after `latestNs` may find it. The history doesn't record when the value expired, so that is inferred from the
+ * outputs. Expiry is a separate transition, after which only a write can bring a value back. This models the rule that
+ * a key that one read saw as expired is expired on every later leader.
  *
- * Eviction. Nothing vanishes for want of memory unless it is on record: an eviction is an operation of the history, a
- * comparison with the value that was there and its deletion (evictions.ts).
+ * Eviction: A key may only be evicted if the eviction was recorded. It appears in the history as a compare-and-delete
+ * operation (evictions.ts).
  *
- * Versions. Every change gives the key a version above all that it had, also across a deletion. Not every answer tells
- * it: then it is open until an answer fixes it, and certainly above `floor`.
+ * Versions: Every change gives the key a higher version than it ever had, even after a deletion. Not every reply
+ * includes the version. Until one does, the version is unknown but greater than `floor`.
  */
 import type { HistoryLine } from './history-record.js';
 
 export interface KeyState {
-  /** null: absent. */
+  /** Null if the key doesn't exist. */
   readonly value: string | null;
-  /** Absent before this moment is impossible unless deleted. Infinity without expiry. */
+  /** The key can't expire before this time. Infinity if it has no TTL. */
   readonly earliestNs: number;
-  /** Found by what was called after this moment is impossible. Infinity without expiry, or when not known. */
+  /** No operation called after this time can find the key. Infinity if it has no TTL or the time is unknown. */
   readonly latestNs: number;
-  /** Of what is there; null: not known, but above `floor`. */
+  /** The current value's version. Null if it is only known to be greater than `floor`. */
   readonly version: number | null;
   /** The highest version that the key certainly had. */
   readonly floor: number;
@@ -36,17 +36,20 @@ export const ABSENT: KeyState = {
   floor: 0,
 };
 
-/** How far the clocks that decide on expiry may be off. */
+/** The tolerated error of the clocks that determine expiry. */
 export interface ExpiryBounds {
-  /** A key may go this much before its time (clock offsets): always, or one that lived from then till then, in milliseconds. */
+  /**
+   * How early a key may expire because of clock offsets, in milliseconds. Either a constant or a function of the key's
+   * lifetime.
+   */
   readonly earlyMs: number | ((fromMs: number, untilMs: number) => number);
-  /** It may stay this much longer (clock offsets, slowed log time). */
+  /** How late a key may expire because of clock offsets or slowed log time. */
   readonly lateMs: number;
 }
 
 export const NO_EXPIRY_SLACK: ExpiryBounds = { earlyMs: 0, lateMs: 0 };
 
-/** When a value ends by itself. */
+/** When a value expires. */
 interface Lifetime {
   readonly earliestNs: number;
   readonly latestNs: number;
@@ -85,7 +88,7 @@ export function absent(floor: number): KeyState {
     : { value: null, earliestNs: Infinity, latestNs: Infinity, version: null, floor };
 }
 
-/** A change by `o`: its version, when told, is above all before it. */
+/** Applies a change by `o`. If its version is reported, it must be greater than all earlier versions. */
 function changed(state: KeyState, o: HistoryLine, value: string, life: Lifetime, above = 0): KeyState | null {
   const floor = Math.max(state.floor, above);
   const version = o.version ?? null;
@@ -97,20 +100,23 @@ function written(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): KeyStat
   return changed(state, o, String(o.value), lifetime(o, bounds));
 }
 
-/** What is there was seen: its version, when told, must be the one that it has, or may have. */
+/** Applies a read of the current value. If its version is reported, it must be consistent with the state. */
 function seen(state: KeyState, o: HistoryLine): KeyState | null {
   if (o.version === undefined || o.version === state.version) return state;
   if (state.version !== null || o.version <= state.floor) return null;
   return present(state.value as string, state, o.version, o.version);
 }
 
-/** What is there goes by itself, at `untilNs` at the latest; null when that is too early, or nothing is there. */
+/** Expires the current value, no later than `untilNs`. Returns null if that is too early or there is no value. */
 export function fade(state: KeyState, untilNs: number): KeyState | null {
   if (state.value === null || state.earliestNs === Infinity || state.earliestNs > untilNs) return null;
   return absent(state.floor);
 }
 
-/** The next state, or null when `o` can't have had its output here. For unknown outcomes any output will do. */
+/**
+ * Returns the next state, or null if the output of `o` is impossible in this state. An unknown outcome matches any
+ * output.
+ */
 export function stepKey(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): KeyState | null {
   const known = o.status === 'ok';
   const isAbsent = state.value === null;
@@ -174,7 +180,7 @@ function stepCompare(
     if (o.op === 'cad') return absent(Math.max(state.floor, above));
     return changed(state, o, String(o.value), lifetime(o, bounds), above);
   }
-  // Where the version is open, it may be another one.
+  // If the version is unknown, it may differ from the expected version.
   const hasForCertain = wanted === undefined ? has : state.version === wanted;
   if (wantsAbsent ? !isPresent : isPresent && hasForCertain) return null;
   if (o.version === undefined) return state;

@@ -1,23 +1,24 @@
 /**
- * Is there one order of a key's operations, each at one moment between its call and its return, that explains every
- * output? One key at a time: linearizability is local, so that keys are independent.
+ * Searches for an order of a key's operations that explains every output, with each operation taking effect between its
+ * call and its return. Keys are checked independently, because linearizability is a local property.
  *
- * The search goes through time once, with the set of all configurations (state, open operations not placed yet, unknown
- * ones used) that explain everything up to now; "just in time": an operation is placed when its own return, or that of
- * one that needs it, makes it necessary. When the set becomes empty, the operation that returned then has no place.
+ * The search makes one pass through time. It tracks all configurations (state, pending operations not yet placed,
+ * unknown operations used) that explain the history so far. Operations are placed just in time: when they return, or
+ * when an operation that depends on them returns. If no configuration remains, the operation that just returned can't
+ * be linearized.
  *
- * - An unknown outcome may be placed anywhere after its call, or left out (linearization-unknowns.ts). It is placed
- *   only right before an operation that can't do without: in any order that explains, one that the next operation does
- *   not need can be moved behind it.
- * - What certainly writes nothing is placed as soon as its output fits the state: any order that has it later is as good
- *   without it there, since elsewhere it can only narrow down what is there.
- * - A configuration that another one covers is dropped (linearization-configurations.ts), and what makes no
- *   difference any more (values without readers, times that are over) is made alike before they are compared.
- * - A value that certain reads are still waiting for, and that has one writer, is not overwritten: it would never come
- *   back. And no version is passed that is still to be told.
- * - `before[i]`, when given, is the index of the operation that the same connection sent just before for this key:
- *   they take effect in that order. Operations with unknown outcome impose none.
- * - The search ends after `stepsMax` placements with "undecided", which callers treat as a failure.
+ * - An operation with an unknown outcome may be placed anywhere after its call, or omitted (linearization-unknowns.ts).
+ *   It is only placed directly before an operation that needs it, because in any valid order it can be moved past an
+ *   operation that doesn't need it.
+ * - An operation that definitely doesn't write is placed as soon as its output matches the state. Placing it later
+ *   could only constrain the state further.
+ * - A configuration that is subsumed by another is dropped (linearization-configurations.ts). Details that no longer
+ *   matter, such as values without readers and times in the past, are normalized before the comparison.
+ * - A value with a single writer isn't overwritten while successful reads are still waiting for it, because it could
+ *   never reappear. Likewise, the search never skips a version that a reply has yet to report.
+ * - `before[i]`, if given, is the index of the previous operation on this key from the same connection. The two take
+ *   effect in that order. Operations with an unknown outcome impose no order.
+ * - The search stops after `stepsMax` placements and returns "undecided", which callers treat as a failure.
  */
 import type { HistoryLine } from './history-record.js';
 import {
@@ -46,7 +47,7 @@ import {
 export type Verdict =
   | { readonly kind: 'linearizable'; readonly steps: number }
   | { readonly kind: 'undecided'; readonly steps: number }
-  /** `stuck`: the operation that no order got past; the place to look at first. */
+  /** `stuck` is the operation that no order could get past. Start debugging there. */
   | { readonly kind: 'violation'; readonly stuck: HistoryLine };
 
 export interface SearchOptions {
@@ -72,9 +73,9 @@ class KeySearch {
   private readonly stepsMax: number;
   private stepCount = 0;
   private configurations: Configuration[];
-  /** Certain operations that were called and have not returned. */
+  /** Operations with a known outcome that were called but haven't returned yet. */
   private readonly running = new Set<number>();
-  /** The latest return that was passed, or the one that is being explained: nothing placed from now on returned before. */
+  /** The time of the current or most recently processed return. No operation placed from now on returned earlier. */
   private nowNs = -1;
 
   constructor(lines: readonly HistoryLine[], options: SearchOptions) {
@@ -97,7 +98,7 @@ class KeySearch {
     }
   }
 
-  /** null, or the operation that has no place. */
+  /** Returns the operation that can't be linearized, or null if there is none. */
   private goThroughTime(): HistoryLine | null {
     const { ops } = this;
     const returns = ops.map((_, i) => i).filter((i) => ops[i]?.status === 'ok');
@@ -105,7 +106,7 @@ class KeySearch {
     returns.sort((a, b) => returnNs(a) - returnNs(b));
     let called = 0;
     for (const i of returns) {
-      // What is called at the moment of a return overlaps.
+      // An operation called at the exact time of a return counts as concurrent.
       while (called < ops.length && (ops[called] as HistoryLine).call_ns <= returnNs(i)) this.call(called++);
       this.nowNs = returnNs(i);
       this.placeBeforeReturn(i);
@@ -130,7 +131,7 @@ class KeySearch {
     );
   }
 
-  // ---- what a return demands -------------------------------------------------------------------------------------
+  // Placing operations before a return.
 
   private placeBeforeReturn(i: number): void {
     const done = new Frontier(this.nowNs);
@@ -158,7 +159,7 @@ class KeySearch {
     for (const i of at.open) {
       if (this.isBlocked(i, at.open)) continue;
       if (this.facts.isPlain[i] === 1 && this.facts.isJunk(String(this.ops[i]?.value))) {
-        // Among writes that are alike, the first to return goes first.
+        // Among equivalent writes, the first to return goes first.
         if (plain < 0 || this.returnsBefore(i, plain)) plain = i;
       } else this.placeCertain(at, i, visit);
     }
@@ -178,7 +179,7 @@ class KeySearch {
     }
   }
 
-  /** The unknown operation placed last might as well be placed behind this one. */
+  /** Whether the unknown operation that was placed last could equally be placed after this operation. */
   private isIdle(at: Configuration, op: HistoryLine, open: readonly number[], next: KeyState): boolean {
     if (at.via === null) return false;
     const { from, kind } = at.via;
@@ -191,7 +192,7 @@ class KeySearch {
   private tryUnknown(at: Configuration, visit: (found: Configuration) => void): void {
     for (const { number: kind, line, left } of this.unknowns.all()) {
       if (usedOf(at.used, kind) >= left) continue;
-      // A write that asks for nothing does not need the unknown one that was placed last.
+      // An unconditional write doesn't need the unknown operation that was placed last.
       if (at.via !== null && line.op === 'put') continue;
       for (const next of this.steps(at.state, line, at.open)) {
         if (coversState(at.state, next, this.nowNs) || this.facts.isTooLate(next, at.open)) continue;
@@ -201,7 +202,9 @@ class KeySearch {
     }
   }
 
-  /** Where nothing but numbers matters: no open operation looks for one so high, nor for any number at all. */
+  /**
+   * For keys where only numbers matter: whether no pending operation expects a number this high or accepts any number.
+   */
   private countsTooFar({ value }: KeyState, open: readonly number[]): boolean {
     if (!this.facts.onlyCounts) return false;
     const next = Number(value);
@@ -215,9 +218,12 @@ class KeySearch {
     return true;
   }
 
-  // ---- one step --------------------------------------------------------------------------------------------------
+  // Single steps.
 
-  /** What the operation leads to: from what is there, and, where that may have expired by now, from nothing. */
+  /**
+   * Returns the states that the operation can produce, starting from the current value and, if that may have expired,
+   * from a missing key.
+   */
   private steps(state: KeyState, op: HistoryLine, open: readonly number[]): KeyState[] {
     if (++this.stepCount > this.stepsMax) throw new OutOfSteps();
     const found: KeyState[] = [];
@@ -237,7 +243,7 @@ class KeySearch {
     return before >= 0 && (open.includes(before) || !this.facts.isCalled(before));
   }
 
-  /** The configuration after everything was placed that fits and writes nothing. */
+  /** Returns the configuration after placing all read-only operations that match the state. */
   private settled(
     state: KeyState,
     open: readonly number[],
@@ -250,18 +256,18 @@ class KeySearch {
       for (const i of left) {
         if (this.facts.observes[i] !== 1 || this.isBlocked(i, left)) continue;
         const next = stepKey(state, this.ops[i] as HistoryLine, this.bounds);
-        // One that is the first to tell the version of what is there fixes it: that is a choice.
+        // The first operation to report the current value's version fixes that version, so placing it is a choice.
         if (next === null || !isSameState(next, state)) continue;
         left = left.filter((j) => j !== i);
         moved = true;
         break;
       }
     }
-    // Somebody needed it.
+    // If anything was placed, the unknown operation in `via` was needed.
     return { state, open: left, used, via: left.length < open.length ? null : via, isCovered: false };
   }
 
-  // ---- as time goes by -------------------------------------------------------------------------------------------
+  // Advancing time.
 
   private canonical(state: KeyState): KeyState {
     if (state.value === null) return state;
@@ -286,7 +292,7 @@ class KeySearch {
     this.configurations = this.configurations.map((c) => ({ ...c, used: withoutUse(c.used, common) }));
   }
 
-  /** What nobody can find any more is absent. */
+  /** Treats a value as absent once no operation can find it anymore. */
   private dropExpired(): void {
     let firstCallNs = this.nowNs;
     for (const i of this.running) firstCallNs = Math.min(firstCallNs, (this.ops[i] as HistoryLine).call_ns);
@@ -298,7 +304,7 @@ class KeySearch {
     });
   }
 
-  /** The first end of a value that may be there, now or later. */
+  /** The earliest expiry deadline of any current or future value. */
   private oldestLatestNs(): number {
     let oldest = Infinity;
     for (const { state } of this.configurations) oldest = Math.min(oldest, state.latestNs);

@@ -105,7 +105,7 @@ class ListAppendCheck {
     );
   }
 
-  /** Files a transaction's steps under their lists, and checks that its reads agree with each other and with earlier ones. */
+  /** Indexes a transaction's steps by list, and checks that its reads agree with each other and with earlier reads. */
   private collect(t: number): ListAnomaly | null {
     const { steps, status } = this.history[t]!;
     const ownAppends = new Map<List, Append[]>();
@@ -157,7 +157,7 @@ class ListAppendCheck {
     return null;
   }
 
-  /** Every read is a prefix of the longest one, so only that one's elements need a look. */
+  /** Every read is a prefix of the longest read, so only the longest read's elements need to be checked. */
   private placeAppends({ key, appends, longest, longestReader: reader }: List): ListAnomaly | null {
     for (const [position, element] of longest.entries()) {
       const append = appends.get(element);
@@ -296,7 +296,7 @@ class ListAppendCheck {
 const ELEMENTS_SHOWN = 4;
 const STEPS_SHOWN = 8;
 
-/** Of a long transaction, it shows only the steps whose keys are among the explanation's words. */
+/** For a long transaction, shows only the steps whose keys appear in the explanation. */
 function describeTransaction(
   { steps, status, callNs, returnNs, label }: ListTransaction,
   words: ReadonlySet<string>,

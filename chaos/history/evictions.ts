@@ -1,16 +1,15 @@
 /**
- * Evictions as part of a history, so that a key may be absent without a client's doing only where its eviction is on record.
+ * Adds evictions to a history, so that a key may only disappear without a client's action if its eviction was recorded.
  *
- * An eviction is written as what it is: the cluster's own comparison with the value that was there, and its deletion. Its
- * moment is when the first replica applied it. Before that nobody can have seen the key gone, and a read that was called
- * later is answered from a log that has the eviction. Its entry may have waited long for a majority, so the item's time to live
- * may be over by then.
+ * An eviction is modeled as a compare-and-delete by the cluster, at the time when the first replica applied it. No
+ * client can have seen the key missing before then, and any read called later is served from a log that contains the
+ * eviction. The log entry may have waited a long time for a majority, so the item may already have expired by then.
  */
 import type { History, HistoryValue, OpenOperation, RecordedOperation } from './history-record.js';
 
 export interface Eviction {
   readonly key: string;
-  /** What was there, as the history knows values. */
+  /** The evicted value, in the history's format. */
   readonly value: HistoryValue;
   /** When the first replica applied it. */
   readonly atNs: number;

@@ -1,5 +1,6 @@
 /**
- * A node's cache of compiled scripts, for all of its shards. What it holds has no effect on results or on the work budget.
+ * A node's cache of compiled scripts, shared by all of its shards. The cache's contents never affect results or the
+ * work budget.
  */
 import { copyBytes, equalBytes, toHex } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
@@ -8,7 +9,7 @@ import type { CompiledScript } from './lua/engine.js';
 import { compileScript } from './lua/engine.js';
 
 const CACHE_BYTES_MAX = 64 * 1024 * 1024;
-/** What an entry takes besides its text and its code. */
+/** The memory overhead of an entry, in addition to its text and code. */
 const ENTRY_BYTES = 1024;
 
 interface Entry {
@@ -16,20 +17,20 @@ interface Entry {
   readonly compiled: CompiledScript;
   /** Scripts that are known to have this text. SHA-1 collisions can be constructed, so the digest alone isn't enough. */
   readonly verified: WeakSet<Script>;
-  /** Whether it was used since eviction last passed it. */
+  /** Whether the entry was used since the last eviction pass. */
   isUsed: boolean;
 }
 
 export class CompiledScripts {
-  /** How many scripts were compiled. */
+  /** The number of cache misses, each of which compiled a script. */
   missCount = 0;
-  /** By digest, the oldest first. */
+  /** Keyed by digest, oldest first. */
   private readonly entries = new Map<string, Entry>();
   private bytes = 0;
 
   constructor(readonly createSha1: CreateSha1) {}
 
-  /** The compiled script, or the text of the error if it does not compile. */
+  /** Returns the compiled script, or the error message if it doesn't compile. */
   get(script: Script): CompiledScript | string {
     const { digest, text } = script;
     const known = this.entries.get(digest);
@@ -48,7 +49,7 @@ export class CompiledScripts {
     return compiled;
   }
 
-  /** Evicts by the second-chance policy, so that scripts which are used once don't displace the others. */
+  /** Evicts with the second-chance policy, so that one-off scripts don't displace frequently used scripts. */
   private add(digest: string, added: Entry): void {
     const { entries } = this;
     this.bytes += bytesOf(added);

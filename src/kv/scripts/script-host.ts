@@ -1,8 +1,9 @@
 /**
- * `redis.call`: finds the command in the registry, checks it, and runs it on the script's shard.
+ * Implements `redis.call`: looks up the command in the registry, validates it, and runs it on the script's shard.
  *
- * A reply here can decide what the script writes. So which commands a script may call, and the text of every error, must be
- * the same on all replicas, and again when an old log is applied. Read docs/decisions/0041-scripts.md before you change them.
+ * A reply can determine what the script writes. The set of allowed commands and the text of every error must therefore
+ * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
+ * either.
  */
 import { ByteWriter, MatchBudget, PlacementHint, slotOfKey, type KeyPlacements } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
@@ -42,17 +43,17 @@ import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js
 import type { ScriptHost } from './lua/host.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
-/** The total size of the messages that a script publishes. They travel with its reply. */
+/** The maximum total size of the messages that a script publishes. They are sent along with its reply. */
 const MESSAGES_BYTES_MAX = 1024 * 1024;
 /**
- * The leader made room for as much as the script's keys and arguments, but a script may write more. It may exceed the shard's
- * budget by this much.
+ * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
+ * arguments, but a script may write more than that.
  */
 const OVERDRAFT_BYTES = 1024 * 1024;
-/** Finding the command, and encoding its reply. */
+/** The cost of looking up the command and encoding its reply. */
 const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
-/** A script can pause between getting a longer result and encoding it. */
+/** If a result is longer than this, the script can pause before encoding it. */
 const LONG_RESULT_BYTES = 1024 * 1024;
 
 const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
@@ -66,9 +67,10 @@ const DENIED = {
 };
 
 /**
- * Gets each command that a script is about to run, for MONITOR. It runs on only some replicas, so it must not change anything
- * that the script can see or is charged for. It returns the steps that it took, which bring the next pause closer.
- * `isReplicated`: the script runs from the log, on every replica of the shard with that slot.
+ * Called for each command that a script is about to run, to support MONITOR. Only some replicas call it, so it must not
+ * change anything that the script can see or is charged for. Returns the number of steps that it used, which count
+ * toward the next pause. `isReplicated` is true if the script runs from the log, on every replica of the shard that
+ * owns the slot.
  */
 export type ScriptObserver = (
   args: Arguments,
@@ -85,10 +87,13 @@ const matchBudget = new MatchBudget();
 /** One run of a script. */
 export class ShardScriptHost implements ScriptHost {
   database: number;
-  /** What the script has published; null if nothing. */
+  /** The messages that the script has published, or null if there are none. */
   messages: ByteWriter | null = null;
   private readonly result = new ByteWriter(64);
-  /** The script has taken or removed an element, as a worker's script does first. Its other writes count as draining too. */
+  /**
+   * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
+   * its other writes count as draining too.
+   */
   private isDraining = false;
   // The command that is running.
   private command!: Command;
@@ -97,7 +102,7 @@ export class ShardScriptHost implements ScriptHost {
   constructor(
     private readonly context: CommandContext,
     private readonly isReadOnly: boolean,
-    /** Null if the script may do everything. */
+    /** Null if the script is unrestricted. */
     private readonly permissions: Permissions | null,
     readonly createSha1: CreateSha1,
     private readonly observer: ScriptObserver | null,
@@ -130,7 +135,7 @@ export class ShardScriptHost implements ScriptHost {
     return command && (!command.fitsArity(args.count) || this.denialOf(command, args) === '');
   }
 
-  /** A command that is newer than the shard's cluster version is as unknown as it is to an older build. */
+  /** Treats a command that is newer than the shard's cluster version as unknown, just as an older build would. */
   private find(args: Arguments): Command | undefined {
     const container = COMMANDS[findRow(args)];
     const { clusterVersion } = this.context.state;
@@ -139,7 +144,7 @@ export class ShardScriptHost implements ScriptHost {
     return command.clusterVersion > clusterVersion ? container : command;
   }
 
-  /** Why the script may not run the command; '' if it may. */
+  /** Returns the reason why the script isn't allowed to run the command, or '' if it is allowed. */
   private errorOf(command: Command, args: Arguments): string {
     if (!command.fitsArity(args.count)) return WRONG_ARITY;
     const isData = command.id !== 0;
@@ -169,14 +174,14 @@ export class ShardScriptHost implements ScriptHost {
   }
 
   /**
-   * Whether a read without keys, such as KEYS or DBSIZE, could depend on other shards. An answer from this shard alone would
-   * look complete: a script that deletes all keys of a pattern would succeed, and leave most of them.
+   * Whether a keyless read, such as KEYS or DBSIZE, could depend on other shards. A reply from this shard alone would
+   * look complete, so a script that deletes all keys matching a pattern would succeed but miss most of them.
    */
   private needsOtherShards({ keys, flags, definition }: Command, args: Arguments): boolean {
     const { state, usedKeys } = this.context;
     if (keys.length > 0 || !flags.includes('readonly')) return false;
     const at = definition?.patternAt?.(args) ?? 0;
-    // The command rejects such a pattern. Searching it here could block the node for a second.
+    // The command itself rejects a pattern this long. Scanning it here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
     const slot = slotOfPattern(state.placements, this.database, pattern);
@@ -204,7 +209,7 @@ export class ShardScriptHost implements ScriptHost {
     return runCommand(c, command, args);
   };
 
-  /** As in Redis, only commands that need memory are rejected while there is none. */
+  /** As in Redis, a shard that is out of memory rejects only the commands that need more memory. */
   private exceedsMemory(command: Command, args: Arguments): boolean {
     if (!command.isWrite || this.context.ignoresLimits) return false;
     estimate.reset().add(command, args, this.database, null);
@@ -227,15 +232,15 @@ function unknownText(args: Arguments): string {
   return isRedisCommand(name) ? notServedText(name) : UNKNOWN;
 }
 
-/** The bytes that have a meaning in a pattern: `*`, `?`, `[` and the backslash. */
+/** The special characters in a pattern: `*`, `?`, `[` and the backslash. */
 const WILDCARDS: readonly number[] = [0x2a, 0x3f, 0x5b, 0x5c];
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
 const EVERY_KEY = Uint8Array.of(0x2a);
 
 /**
- * The slot of all keys that match. There is one if the pattern has no wildcard, or if the part before the first wildcard is placed
- * or has a hash tag.
+ * Returns the slot shared by all matching keys. Such a slot exists if the pattern has no wildcard, or if the prefix
+ * before the first wildcard has a placement or a hash tag.
  */
 function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uint8Array): number {
   const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));
@@ -248,7 +253,8 @@ function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uin
   return hasTag && !placements.hasLongerPrefix(prefix) ? slotOfKey(prefix) : ANY_SLOT;
 }
 
-// The commands without a shard that a script may call. Their results are the same on every replica.
+// The commands that a script may call even though they don't belong to a shard. They return the same result on every
+// replica.
 
 type NodeCommand = (c: CommandContext, args: Arguments, host: ShardScriptHost) => void;
 
@@ -287,7 +293,7 @@ const info: NodeCommand = ({ out }, args) => {
   endReply(out, begunAt);
 };
 
-/** The client's node sends the message once the script has succeeded. Nobody knows yet how many clients will get it. */
+/** The client's node publishes the message after the script succeeds, so the number of receivers isn't known yet. */
 function publisher(toShardChannel: boolean): NodeCommand {
   return ({ out, state }, args, host) => {
     const length = lengthOf(args, 1) + lengthOf(args, 2);

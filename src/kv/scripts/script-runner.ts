@@ -22,14 +22,14 @@ import type { CompiledScripts } from './compiled-scripts.js';
 import { runScript, type CompiledScript } from './lua/engine.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 
-/** Finding a script, and starting the interpreter. */
+/** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
 /** Not charged, since only a replica with a cold cache compiles. */
 const COMPILE_STEPS_PER_BYTE = 10;
 /** Text beyond this length is charged in every request, as if it had to be compiled. */
 const FREE_TEXT_BYTES = 64 * 1024;
 const LONG_TEXT_STEPS_PER_BYTE = 2;
-/** A shorter script compiles about as fast as it starts. */
+/** A script shorter than this takes about as long to compile as to start. */
 const KEPT_TEXT_BYTES_MIN = 256;
 const COMPILED_RULES_MAX = 32;
 
@@ -38,7 +38,7 @@ export class MissingScriptError extends Error {
   override readonly name = 'MissingScriptError';
 }
 
-/** What all shards of a node share to run scripts. Nothing in it affects results or the work budget. */
+/** The script execution state that all shards on a node share. None of it affects results or the work budget. */
 export class ScriptRunner {
   observer: ScriptObserver | null = null;
   /** The ACL rules of recent scripts, the newest first. */
@@ -46,7 +46,7 @@ export class ScriptRunner {
 
   constructor(readonly compiled: CompiledScripts) {}
 
-  /** Returns the script, or the text of its error. The charge doesn't depend on whether this node has it cached. */
+  /** Returns the compiled script or an error message. The charge doesn't depend on whether this node has it cached. */
   compile(script: Script, budget: WorkBudget): CompiledScript | string {
     const { length } = script.text;
     budget.charge(LONG_TEXT_STEPS_PER_BYTE * Math.max(0, length - FREE_TEXT_BYTES));
@@ -66,11 +66,14 @@ export class ScriptRunner {
 
 /** The scripts of one transaction. */
 export class TransactionScripts {
-  /** Those whose text came with the transaction, by digest. */
+  /** The scripts whose text was sent with the transaction, keyed by digest. */
   readonly sent = new Map<string, Script>();
   private readonly kept = new Map<Script, CompiledScript | string>();
 
-  /** The reader is at the operands of a script. Its text also serves the other commands. */
+  /**
+   * Records a script's text so that the transaction's other commands can use it too. `reader` must be positioned at the
+   * script's operands.
+   */
   noteText(reader: ByteReader): void {
     const digest = readDigest(reader);
     const text = readText(reader);
@@ -103,7 +106,10 @@ export function runStoreScript({ reader, state, out }: CommandContext): void {
   putInt(out, state.scripts.store(digest, text, state.timestampMs) ? 1 : 0);
 }
 
-/** Runs `eval` or `evalRead`, whose operands `c.reader` is at. `transaction` is null outside of one. */
+/**
+ * Runs `eval` or `evalRead`. `c.reader` must be positioned at the operands. `transaction` is null outside a
+ * transaction.
+ */
 export function* runEval(
   c: CommandContext,
   isRead: boolean,
@@ -117,7 +123,7 @@ export function* runEval(
   const text = readText(reader);
   // This bounds how much new text a request can bring.
   if (text !== null) work.charge(text.length);
-  // A part of a transaction across shards may run again later, when the shard no longer has the script.
+  // A shard's part of a cross-shard transaction may run again later, when the shard no longer has the script.
   const stored = c.guard === null ? state.scripts : null;
   const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();

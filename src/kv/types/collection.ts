@@ -17,15 +17,15 @@ export interface ValueType<C extends Collection = Collection> {
   readonly name: CollectionType;
   /** For each tree of the large form, whether it is sorted. */
   readonly trees: readonly boolean[];
-  /** Whether a new collection starts packed. Once it is large, it never becomes packed again. */
+  /** Whether a new collection starts in the packed form. Once converted to the large form, it is never packed again. */
   readonly canPack: boolean;
   create(): C;
 }
 
-/** Where a collection is used: `CommandContext`. */
+/** The context in which a collection is used. `CommandContext` implements it. */
 export interface CollectionHost {
   readonly work: WorkBudget;
-  /** A hash that clients can't predict, and that is the same on all replicas. From 0 to 2^32 - 1. */
+  /** A hash from 0 to 2^32 - 1 that is the same on all replicas but that clients can't predict. */
   hash(bytes: Uint8Array, start: number, end: number): number;
   /** Called before the first change. Returns the stored trees if they may be changed in place, else null. */
   beginEdit(collection: Collection, hasStoredTrees: boolean): Forest | null;
@@ -33,9 +33,9 @@ export interface CollectionHost {
   shouldPause(): boolean;
 }
 
-/** Cloning trees, and copying a path of their pages. */
+/** The cost of cloning the trees and copying one path of their pages. */
 const CLONE_STEPS = 200;
-/** Copying a record to the end of a new tree. */
+/** The cost of copying a record to the end of a new tree. */
 const APPEND_STEPS = 12;
 const SPARE_COLLECTIONS_MAX = 8;
 const SCRATCH_KEPT_MAX = 64 * 1024;
@@ -44,14 +44,16 @@ const SCRATCH_KEPT_MAX = 64 * 1024;
 const spare: Collection[][] = [];
 const scratch = new ByteWriter(1024);
 
-/** An empty writer to build a record in. It is shared by all shards, so it is valid only until the next call or pause. */
+/**
+ * Returns an empty writer for building a record. All shards share it, so it is valid only until the next call or pause.
+ */
 export function beginRecord(): ByteWriter {
   if (scratch.buffer.length > SCRATCH_KEPT_MAX) scratch.buffer = new Uint8Array(1024);
   scratch.reset();
   return scratch;
 }
 
-/** Opens the value of an item, or an empty collection. It must be closed. */
+/** Opens an item's value, or an empty collection. The caller must close the collection. */
 export function takeCollection<C extends Collection>(
   type: ValueType<C>,
   host: CollectionHost,
@@ -62,9 +64,9 @@ export function takeCollection<C extends Collection>(
   return collection;
 }
 
-/** One collection while a command uses it. */
+/** A collection that a command has opened. */
 export abstract class Collection implements RecordsOwner {
-  /** The argument with its key; 0 if it has none. */
+  /** The index of the argument that holds the collection's key, or 0 if there is none. */
   keyAt = 0;
   /** Whether its key exists. */
   exists = false;
@@ -73,12 +75,12 @@ export abstract class Collection implements RecordsOwner {
   isChanged = false;
   work!: WorkBudget;
   private host: CollectionHost | null = null;
-  /** The packed records, or those of the first tree. */
+  /** The packed records, or the first tree's records. */
   protected readonly records: Records;
-  /** Those of each tree. */
+  /** The records of each tree. */
   protected readonly parts: readonly Records[];
   private forest: Forest | null = null;
-  /** The trees are a clone or new, so the table doesn't have them. */
+  /** Whether the trees are new or cloned, which means that the table doesn't hold them. */
   private ownsForest = false;
   private isEditable = false;
   /** The tree that `retain` is building. It must be released even if the command never continues. */
@@ -89,16 +91,20 @@ export abstract class Collection implements RecordsOwner {
     this.records = this.parts[0] as Records;
   }
 
-  /** What OBJECT ENCODING replies: Redis' name for the most similar form. */
+  /** The OBJECT ENCODING reply: Redis' name for the most similar encoding. */
   abstract get encoding(): string;
 
   /**
-   * Its portable form (base/elements.ts), without the first `index` elements. Each is valid until the next one, or a pause.
-   * It must not use `hash`, since backups are read outside of their shard.
+   * Yields the elements in portable form (base/elements.ts), starting at `index`. Each element is valid until the next
+   * one is yielded or the command pauses. Implementations must not use `hash`, because backups are read outside their
+   * shard.
    */
   abstract elementsFrom(index: number): Generator<Element, void>;
 
-  /** Adds the next element of the portable form. Returns false, and changes nothing, if it is malformed or doesn't fit the others. */
+  /**
+   * Adds the next element of the portable form. Returns false and changes nothing if the element is malformed or
+   * inconsistent with the earlier elements.
+   */
   abstract addElement(element: Element): boolean;
 
   /** The number of elements. */
@@ -115,7 +121,7 @@ export abstract class Collection implements RecordsOwner {
     return this.forest === null;
   }
 
-  /** What its value counts against the memory limit, in bytes. */
+  /** The number of bytes that the value counts toward the memory limit. */
   get charge(): number {
     return this.forest?.charge ?? this.records.packedBytes;
   }
@@ -143,7 +149,7 @@ export abstract class Collection implements RecordsOwner {
     if (list.length < SPARE_COLLECTIONS_MAX) list.push(this);
   }
 
-  /** Makes it the value of `item`. */
+  /** Sets the value of `item` to this collection. */
   show(item: StoredItem): void {
     if (this.forest !== null) return item.setForest(this.type.code, this.forest);
     item.setValue(this.records.packed, 0, this.records.packedBytes);
@@ -176,7 +182,10 @@ export abstract class Collection implements RecordsOwner {
     return (this.host as CollectionHost).shouldPause();
   }
 
-  /** Call before a record of this length is inserted. Turns a packed collection into trees if it doesn't fit. */
+  /**
+   * Call this before inserting a record of the given length. Converts a packed collection to trees if the record
+   * doesn't fit.
+   */
   protected makeRoom(length: number): void {
     const { records } = this;
     if (!this.isPacked || records.fitsPacked(length)) return;
@@ -195,8 +204,8 @@ export abstract class Collection implements RecordsOwner {
   }
 
   /**
-   * Removes the records of a tree for which `keeps` returns false, by copying the others to a new tree. This is faster than
-   * removing many of them one by one. `keeps` is called in order, with the record shown.
+   * Removes the records for which `keeps` returns false by copying the remaining records to a new tree. This is faster
+   * than removing many records one by one. `keeps` is called in order, with `part` positioned at the record.
    */
   protected *retain(part: Records, keeps: (rank: number) => boolean): Pausable<void> {
     this.beforeEdit();

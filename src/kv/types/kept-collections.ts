@@ -1,11 +1,11 @@
-/** Reads a stored collection in portable pieces (base/elements.ts), and keeps one version of it meanwhile. */
+/** Reads a stored collection in portable pieces (base/elements.ts), and retains one version of it during the read. */
 import { copyBytes, equalBytes, must, PieceWriter } from '../../base/index.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { WorkBudget } from '../work-budget.js';
 import { takeCollection, type CollectionHost } from './collection.js';
 import { valueTypeWithCode } from './value-types.js';
 
-/** Each kept version may hold as much memory as its collection, and no budget counts that. */
+/** Each retained version may use as much memory as its collection, and that memory doesn't count toward any budget. */
 const KEPT_VERSIONS_MAX = 2;
 const KEPT_IDLE_MS_MAX = 30_000;
 
@@ -48,7 +48,9 @@ export function readPiece(item: StoredItem, index: number, host = OUTSIDE): Read
   }
 }
 
-/** A copy of the item, which stays as it is until `releaseKept`. For a large collection this takes constant time. */
+/**
+ * Returns a copy of the item that doesn't change until `releaseKept`. For a large collection this takes constant time.
+ */
 export function keepItem(item: StoredItem): Item {
   const kept = new Item();
   kept.version = item.version;
@@ -70,8 +72,8 @@ export function releaseKept(item: Item): void {
 }
 
 /**
- * The versions of collections that are being copied from this replica. They let a copy finish although clients go on writing.
- * They are not part of the state, and a reader that has lost its version begins again.
+ * Retained versions of the collections that are being copied from this replica. They let a copy finish while clients
+ * keep writing. They aren't part of the replicated state, and a reader whose version was dropped starts over.
  */
 export class KeptVersions {
   private kept: { readonly database: number; readonly item: Item; usedMs: number }[] = [];
@@ -85,7 +87,7 @@ export class KeptVersions {
     return found?.item;
   }
 
-  /** With too many, the one that has been unused for longest is dropped. */
+  /** Drops the least recently used version if there are too many. */
   add(database: number, item: StoredItem, nowMs: number): void {
     this.remove(this.find(database, item.keyBytes.subarray(item.keyStart, item.keyEnd), item.version, nowMs));
     this.kept.sort((a, b) => a.usedMs - b.usedMs);
@@ -93,12 +95,12 @@ export class KeptVersions {
     this.kept.push({ database, item: keepItem(item), usedMs: nowMs });
   }
 
-  /** Takes what `find` has returned: after a hand-over, a version alone may fit two keys. */
+  /** Takes the result of `find` instead of a version, because two keys may have the same version after a hand-over. */
   remove(kept: Item | undefined): void {
     this.dropIf(({ item }) => item === kept);
   }
 
-  /** A version costs memory only once its collection changes, so it is enough to call this for each entry. */
+  /** A retained version only uses memory once its collection changes, so calling this once per log entry is enough. */
   onTime(nowMs: number): void {
     if (this.kept.length > 0) this.dropIdleSince(nowMs - KEPT_IDLE_MS_MAX);
   }

@@ -40,7 +40,7 @@ export class List extends Collection {
     return this.records.read(index);
   }
 
-  /** Whether the element at `index` is `bytes[start, end)`. */
+  /** Whether the element at `index` equals `bytes[start, end)`. */
   isAt(index: number, bytes: Uint8Array, start: number, end: number): boolean {
     const record = this.records.read(index);
     return record.end - record.start === end - start && record.startsWith(bytes, start, end);
@@ -58,7 +58,7 @@ export class List extends Collection {
   }
 
   /**
-   * Removes the elements at these indexes, which are ascending.
+   * Removes the elements at the given indexes, which must be in ascending order.
    * @throws BudgetExceededError before it changes anything.
    */
   *removeAll(indexes: readonly number[]): Pausable<void> {

@@ -16,28 +16,31 @@ const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
 export const ABSENT = -1;
 
-/** A collection with distinct members. The ranks of `read` are in no particular order. */
+/** A collection of distinct members. The ranks that `read` takes don't follow any meaningful order. */
 export abstract class Members extends Collection {
-  /** The member and the value of the last `read` or `find`. Valid until the collection changes or the command pauses. */
+  /**
+   * The current member and its value, as set by the last `read` or `find`. Valid until the collection changes or the
+   * command pauses.
+   */
   bytes: Uint8Array = EMPTY_BYTES;
   memberStart = 0;
   memberEnd = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** Its hash, unless the collection is packed. */
+  /** The current member's hash. Not set if the collection is packed. */
   memberHash = 0;
-  /** After a `find` in a tree that failed, the rank at which the member belongs. */
+  /** The rank at which the member would be inserted, after an unsuccessful `find` in a tree. */
   private absentRank = 0;
 
   /** The records that are sorted by hash, once the collection is large. */
   protected abstract get byHash(): Records;
 
-  /** Shows the member with this rank, which must be below `size`. */
+  /** Moves to the member with this rank, which must be less than `size`. */
   read(rank: number): void {
     this.showEntry(this.byHash.read(rank));
   }
 
-  /** Shows the member `bytes[start, end)`, and returns its rank, or `ABSENT`. */
+  /** Moves to the member `bytes[start, end)` and returns its rank, or returns `ABSENT`. */
   find(bytes: Uint8Array, start: number, end: number): number {
     const { byHash } = this;
     const { buffer, length } = this.beginEntry(bytes, start, end);
@@ -65,12 +68,12 @@ export abstract class Members extends Collection {
     super.close();
   }
 
-  /** A view of the member that is shown. */
+  /** A view of the current member. */
   protected get member(): Uint8Array {
     return this.bytes.subarray(this.memberStart, this.memberEnd);
   }
 
-  /** A record up to its value. */
+  /** Starts a record and writes everything that precedes the value. */
   protected beginEntry(bytes: Uint8Array, start: number, end: number): ByteWriter {
     const w = beginRecord();
     this.work.spend(stepsForBytes(end - start));
@@ -81,7 +84,7 @@ export abstract class Members extends Collection {
     return w;
   }
 
-  /** In a large collection, the rank for a member that the last `find` didn't find. */
+  /** In a large collection, the insertion rank of the member that the last `find` didn't find. */
   protected get rankToInsert(): number {
     return this.absentRank;
   }
@@ -139,8 +142,8 @@ export class Hash extends Members {
   }
 
   /**
-   * Sets the field `bytes[start, end)`, for which `find` has just returned `rank`. Neither it nor the value may be bytes of
-   * this collection.
+   * Sets the field `bytes[start, end)`, for which `find` has just returned `rank`. Neither the field nor the value may
+   * point into this collection's memory.
    */
   set(
     rank: number,
@@ -203,7 +206,7 @@ export class MemberSet extends Hash {
     return this.isPacked && this.integerAt(this.size - 1) !== null ? 'intset' : 'hashtable';
   }
 
-  /** Returns whether the member is new. It must not be bytes of this set. */
+  /** Returns whether the member is new. `bytes` must not point into this set's memory. */
   add(bytes: Uint8Array, start: number, end: number): boolean {
     if (this.find(bytes, start, end) !== ABSENT) return false;
     this.set(ABSENT, bytes, start, end, EMPTY_BYTES, 0, 0);

@@ -14,12 +14,12 @@ import { stepsForBytes, type WorkBudget } from '../work-budget.js';
 export const PACKED_COUNT_MAX = 128;
 export const PACKED_BYTES_MAX = 4096;
 
-/** Reading the record next to the last one, and any other. */
+/** The costs of reading an adjacent record and of reading any other record. */
 const NEXT_STEPS = 3;
 const SEEK_STEPS = 25;
 const SEARCH_STEPS = 50;
 const EDIT_STEPS = 40;
-/** An edit in the middle of a list hashes a page again, and so does the removal of a long range. */
+/** The cost of rehashing a page, which is needed after editing the middle of a list or removing a long range. */
 export const PAGE_STEPS = 300;
 const SHORT_RANGE_MAX = 8;
 
@@ -31,8 +31,8 @@ export interface RecordsOwner {
 }
 
 /**
- * `bytes[start, end)` is the record that was read last. It is valid until the collection changes or the command pauses, so
- * read it again after either.
+ * `bytes[start, end)` is the current record, which is the one that was read last. It becomes invalid when the
+ * collection changes or the command pauses, and must then be read again.
  */
 export class Records implements RecordView {
   bytes: Uint8Array = EMPTY_BYTES;
@@ -91,7 +91,7 @@ export class Records implements RecordView {
     return this.packedCount < PACKED_COUNT_MAX && this.packedBytes + 2 + length <= PACKED_BYTES_MAX;
   }
 
-  /** Shows the record with this rank, which must be below `count`. */
+  /** Moves to the record with this rank, which must be less than `count`. */
   read(rank: number): this {
     if (this.tree === null) {
       this.owner.work.spend(1);
@@ -103,7 +103,7 @@ export class Records implements RecordView {
     return this;
   }
 
-  /** Shows a record of the packed value, even after `useTree`. */
+  /** Moves to a record in the packed value. This works even after `useTree`. */
   readPacked(rank: number): this {
     const at = this.offsets[rank] as number;
     this.bytes = this.packed;
@@ -112,7 +112,7 @@ export class Records implements RecordView {
     return this;
   }
 
-  /** If the records are sorted: how many of them sort before `bytes[start, end)`. */
+  /** Returns the number of records that sort before `bytes[start, end)`. The records must be sorted. */
   rankOf(bytes: Uint8Array, start: number, end: number): number {
     this.owner.work.spend(SEARCH_STEPS + ((end - start) >>> 1));
     if (this.tree !== null) return (this.lastRank = this.reader.rankOf(bytes, start, end));
@@ -125,7 +125,7 @@ export class Records implements RecordView {
     return low;
   }
 
-  /** Whether the record that was read last begins with `bytes[start, end)`. */
+  /** Whether the current record starts with `bytes[start, end)`. */
   startsWith(bytes: Uint8Array, start: number, end: number): boolean {
     const { bytes: own, start: from } = this;
     if (this.end - from < end - start) return false;
@@ -136,8 +136,8 @@ export class Records implements RecordView {
   }
 
   /**
-   * Inserts a copy of `bytes[start, end)`, which must not be one of these records. `rank` is from 0 to `count`. If they are
-   * packed, it must fit: see `Collection.makeRoom`.
+   * Inserts a copy of `bytes[start, end)`, which must not be one of these records. `rank` is from 0 to `count`. If the
+   * records are packed, the new record must fit (see `Collection.makeRoom`).
    */
   insert(rank: number, bytes: Uint8Array, start: number, end: number): void {
     const length = end - start;

@@ -1,9 +1,9 @@
 /**
- * Sorted sets. The packed form, and the first tree, have the records `score | member` in ascending order. The second tree
- * finds members, and has their scores as values (members.ts).
+ * Sorted sets. The packed form and the first tree hold `score | member` records in ascending order. The second tree
+ * maps members to their scores (members.ts).
  *
- * A score is a big-endian double, with its sign bit flipped, and all other bits too if it is negative. Its bytes then sort as
- * the numbers do. Negative zero is stored as zero.
+ * A score is stored as a big-endian double with its sign bit flipped. If it is negative, all other bits are flipped
+ * too. The bytes then sort in numeric order. Negative zero is stored as zero.
  */
 import { equalBytes, parseScore, printScore, type ByteWriter, type Element } from '../../base/index.js';
 import { compareRecord } from '../table/tree.js';
@@ -13,7 +13,7 @@ import { ABSENT, Members } from './members.js';
 import type { Records } from './records.js';
 
 const SCORE_BYTES = 8;
-/** Removing one member from the second tree costs about as much as copying this many. */
+/** Removing one member from the second tree costs about as much as copying this many members. */
 const COPIES_PER_REMOVAL = 8;
 
 const double = new DataView(new ArrayBuffer(SCORE_BYTES));
@@ -47,7 +47,7 @@ export const SORTED_SET: ValueType<SortedSet> = {
   create: () => new SortedSet(SORTED_SET),
 };
 
-/** An index is a position in the order of scores. A rank, as in `Members`, is a position in the order of a scan. */
+/** An index is a position in score order. A rank, as in `Members`, is a position in scan order. */
 export class SortedSet extends Members {
   override get encoding(): string {
     return this.isPacked ? 'listpack' : 'skiplist';
@@ -73,12 +73,12 @@ export class SortedSet extends Members {
     return true;
   }
 
-  /** The score of the member that is shown. */
+  /** The current member's score. */
   get score(): number {
     return readScore(this.bytes, this.valueStart);
   }
 
-  /** Shows the member at an index below `size`. */
+  /** Moves to the member at `index`, which must be less than `size`. */
   at(index: number): void {
     const { bytes, start, end } = this.records.read(index);
     this.bytes = bytes;
@@ -103,7 +103,7 @@ export class SortedSet extends Members {
     return ABSENT;
   }
 
-  /** The number of members that sort before this one, or with `isAfter`, that don't sort after it. */
+  /** The number of members that sort before the given member. With `isAfter`, an equal member is counted too. */
   indexOf(score: number, bytes: Uint8Array, start: number, end: number, isAfter = false): number {
     const w = beginOrdered(score, bytes, start, end);
     if (isAfter) w.u8(0);
@@ -114,13 +114,16 @@ export class SortedSet extends Members {
   indexOfScore(score: number, isAfter: boolean): number {
     const w = beginRecord();
     putScore(w, score);
-    // The next higher score has the next higher bytes. Even those of infinity are not all ones.
+    // Incrementing the bytes gives the next higher score. This can't overflow, because even infinity isn't all ones.
     for (let at = SCORE_BYTES - 1, carries = isAfter; carries; at--)
       carries = (w.buffer[at] = ((w.buffer[at] as number) + 1) & 0xff) === 0;
     return this.records.rankOf(w.buffer, 0, w.length);
   }
 
-  /** Sets the score of the member `bytes[start, end)`, for which `find` has just returned `rank`. It must not be bytes of this set. */
+  /**
+   * Sets the score of the member `bytes[start, end)`, for which `find` has just returned `rank`. `bytes` must not point
+   * into this set's memory.
+   */
   set(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
     const hashedRank = rank === ABSENT ? this.rankToInsert : rank;
     if (rank !== ABSENT) this.remove(rank, bytes, start, end);
@@ -131,14 +134,19 @@ export class SortedSet extends Members {
     if (!this.isPacked) this.addHashed(wasPacked ? ABSENT : hashedRank, score, bytes, start, end);
   }
 
-  /** Removes the member `bytes[start, end)`, which `find` has just found at `rank`. It must not be bytes of this set. */
+  /**
+   * Removes the member `bytes[start, end)`, which `find` has just found at `rank`. `bytes` must not point into this
+   * set's memory.
+   */
   remove(rank: number, bytes: Uint8Array, start: number, end: number): void {
     const index = this.isPacked ? rank : this.indexOf(this.score, bytes, start, end);
     this.records.remove(index, index + 1);
     if (!this.isPacked) this.byHash.remove(rank, rank + 1);
   }
 
-  /** Removes the members at the indexes in `[from, to)`. Returns the rest of the work if there are many. */
+  /**
+   * Removes the members at the indexes in `[from, to)`. For a large range, returns a generator that finishes the work.
+   */
   removeRange(from: number, to: number): Pausable<void> | void {
     if (to - from === this.size && !this.isPacked) this.byHash.remove(0, this.size);
     else if (to - from === 1 && !this.isPacked) this.removeHashed(from);
@@ -176,7 +184,7 @@ export class SortedSet extends Members {
     this.byHash.remove(rank, rank + 1);
   }
 
-  /** With `ABSENT` it searches for the rank. */
+  /** Looks up the rank if `rank` is `ABSENT`. */
   private addHashed(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
     const { byHash } = this;
     const w = this.beginEntry(bytes, start, end);

@@ -1,6 +1,7 @@
 /**
- * The consumer groups of a stream, as records of its sorted tree (stream.ts). Each group and consumer has a number, which
- * keeps the records short. Every count is a difference of two ranks, and all that a group owns is one range.
+ * A stream's consumer groups, stored as records in its sorted tree (stream.ts). Groups and consumers are identified by
+ * numbers to keep the records short. Every count is the difference between two ranks, and all records that a group owns
+ * form one contiguous range.
  *
  *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide)
  *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide)
@@ -8,7 +9,7 @@
  *   pending:   u8 2 | group | u8 2 | ID | consumer | time of delivery | number of deliveries
  *   owned:     u8 2 | group | u8 3 | consumer | ID
  *
- * In a name, each zero byte is followed by 1, and two zeros end it. So names sort as they do in Redis.
+ * In a name, each zero byte is followed by 1, and two zeros mark the end. This makes names sort as they do in Redis.
  */
 import type { ByteWriter } from '../../base/index.js';
 import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
@@ -25,7 +26,7 @@ const CONTENT_TAG = 2;
 const Section = { consumers: 0, names: 1, pending: 2, owned: 3, end: 4 } as const;
 /** The head comes before the groups. */
 const FIRST_GROUP_RANK = 1;
-/** Creating the objects for one record. */
+/** The cost of creating the objects for one record. */
 const DECODE_STEPS = 20;
 
 // These are copies. Changes take effect when they are passed to a `put…` method. Times are milliseconds since the epoch.
@@ -66,7 +67,7 @@ export class StreamGroups {
 
   // Groups.
 
-  /** For `groupAt`, in the order of names. */
+  /** The ranks to pass to `groupAt`, ordered by name. */
   groupRanks(): Ranks {
     const w = beginRecord();
     w.u8(CONTENT_TAG);
@@ -108,7 +109,7 @@ export class StreamGroups {
 
   // Consumers.
 
-  /** For `consumerAt`, in the order of names. */
+  /** The ranks to pass to `consumerAt`, ordered by name. */
   consumerRanks(group: Group): Ranks {
     return this.ranksOf(group, Section.consumers, Section.names);
   }
@@ -147,7 +148,7 @@ export class StreamGroups {
     this.put(w, keyBytes);
   }
 
-  /** It must have no pending entries. */
+  /** The consumer must have no pending entries. */
   removeConsumer(group: Group, { number, name }: Consumer): void {
     this.remove(consumerKey(group, name));
     this.remove(numberedKey(group, Section.names, number));
@@ -155,7 +156,9 @@ export class StreamGroups {
 
   // Pending entries.
 
-  /** For `pendingAt`, in the order of IDs: those of the group, or of one consumer, from the ID `first` on. */
+  /**
+   * The ranks to pass to `pendingAt`, ordered by ID and starting at `first`, for the whole group or for one consumer.
+   */
   pendingRanks(group: Group, consumer: Consumer | null = null, first: StreamId | null = null): Ranks {
     const w = consumer ? numberedKey(group, Section.owned, consumer.number) : keyOf(group, Section.pending);
     first?.write(w);
@@ -202,7 +205,7 @@ export class StreamGroups {
     return true;
   }
 
-  // Records. A key is the beginning of a record, and no key begins with another.
+  // Records. A key is a prefix of a record, and no key is a prefix of another key.
 
   private rankOf(key: ByteWriter): number {
     return this.records.rankOf(key.buffer, 0, key.length);
@@ -212,7 +215,10 @@ export class StreamGroups {
     return [this.rankOf(keyOf(group, from)), this.rankOf(keyOf(group, to))];
   }
 
-  /** Returns the rank of the record with this key, and leaves the cursor after the key. If there is none: ~ the rank for it. */
+  /**
+   * Returns the rank of the record with this key and leaves the cursor after the key. If there is no such record,
+   * returns the bitwise complement of its insertion rank.
+   */
   private seek({ buffer, length }: ByteWriter, keyBytes = length): number {
     const { records } = this;
     const rank = records.rankOf(buffer, 0, keyBytes);

@@ -1,9 +1,10 @@
 /**
- * The IDs of stream entries, and the numbers in a stream's records (docs/decisions/0109-streams.md).
+ * Stream entry IDs, and the encoding of numbers in a stream's records (docs/decisions/0109-streams.md).
  *
- * A number begins with one set bit for each byte that follows, up to six, and a clear bit. The other bits are its value,
- * big-endian. From 2^49 on it is the byte 255 and a u64. Numbers in their shortest form sort as their bytes do. An ID is two
- * numbers, and typically takes seven bytes.
+ * An encoded number starts with one set bit for each byte that follows (up to six), and then a clear bit. The remaining
+ * bits hold the value, big-endian. Values of 2^49 and above are encoded as the byte 255 followed by a u64. In their
+ * shortest form, encoded numbers sort bytewise in numeric order. An ID consists of two numbers and typically takes
+ * seven bytes.
  */
 import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';
@@ -11,7 +12,7 @@ import type { RecordView } from '../table/pages.js';
 const WORD = 2 ** 32;
 const WIDE_MARK = 255;
 const SHORT_BITS_MAX = 49;
-/** Below this high word, a u64 is a safe integer. */
+/** A u64 is a safe integer if its high word is less than this. */
 const SAFE_HIGH_END = 2 ** 21;
 const ZERO = 0x30;
 const DASH = 0x2d;
@@ -42,7 +43,7 @@ class U64 {
     this.setWords(Number(BigInt.asIntN(32, value >> 32n)), Number(BigInt.asIntN(32, value)));
   }
 
-  /** For safe integers. */
+  /** Exact only for safe integers. */
   get value(): number {
     return (this.high >>> 0) * WORD + (this.low >>> 0);
   }
@@ -101,7 +102,7 @@ class U64 {
     return end;
   }
 
-  /** `isWide`: in nine bytes whatever its value, so that replacing it never needs memory. */
+  /** With `isWide`, always writes nine bytes, so that replacing the value later never needs more memory. */
   write(w: ByteWriter, isWide: boolean): void {
     const { high, low } = this;
     const bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
@@ -113,7 +114,7 @@ class U64 {
     w.length += 1 + more;
   }
 
-  /** Returns the position after it. */
+  /** Returns the position after the number. */
   read(bytes: Uint8Array, at: number): number {
     const first = bytes[at++] as number;
     if (first === WIDE_MARK) {
@@ -136,7 +137,7 @@ function isSpace(byte: number): boolean {
   return byte === 32 || (byte >= 9 && byte <= 13);
 }
 
-/** Milliseconds and a sequence number. A new one is 0-0. */
+/** An ID consists of milliseconds and a sequence number. A new instance is 0-0. */
 export class StreamId {
   readonly ms = new U64();
   readonly sequence = new U64();
@@ -156,7 +157,7 @@ export class StreamId {
     return this.ms.isMax && this.sequence.isMax;
   }
 
-  /** Makes it the lowest ID (0) or the highest (-1). */
+  /** Sets this ID to the lowest (0) or highest (-1) possible ID. */
   fill(word: 0 | -1): this {
     this.ms.setWords(word, word);
     this.sequence.setWords(word, word);
@@ -177,12 +178,15 @@ export class StreamId {
     return this.ms.compare(other.ms) || this.sequence.compare(other.sequence);
   }
 
-  /** Makes it the next or the previous ID. Returns false if there is none. */
+  /** Changes this ID to the next or previous ID. Returns false if there is none. */
   step(by: 1 | -1): boolean {
     return this.sequence.step(by) || this.ms.step(by);
   }
 
-  /** Reads `ms-sequence`, or `ms` with the lowest (0) or highest (-1) sequence number. Returns false for other text. */
+  /**
+   * Parses `ms-sequence` or just `ms`. In the second case, `missing` selects the lowest (0) or highest (-1) sequence
+   * number. Returns false for any other text.
+   */
   parse(bytes: Uint8Array, start: number, end: number, missing: 0 | -1): boolean {
     let dash = start;
     while (dash < end && bytes[dash] !== DASH) dash++;
@@ -209,7 +213,7 @@ export class StreamId {
 
 const number = new U64();
 
-/** `value` is not negative. Above 2^53 - 1 it is stored as that. */
+/** `value` must not be negative. It is capped at 2^53 - 1. */
 export function writeNumber(w: ByteWriter, value: number, isWide = false): void {
   number.value = Math.min(value, Number.MAX_SAFE_INTEGER);
   number.write(w, isWide);

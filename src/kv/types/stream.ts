@@ -1,11 +1,13 @@
 /**
- * Streams (docs/decisions/0109-streams.md). The first tree has the entries in the order of their IDs. The second, which is
- * sorted, has the head and then the consumer groups (stream-groups.ts). stream-id.ts has the encoding of numbers and IDs.
+ * Streams (docs/decisions/0109-streams.md). The first tree holds the entries in ID order. The second tree is sorted and
+ * holds the head, followed by the consumer groups (stream-groups.ts). See stream-id.ts for how numbers and IDs are
+ * encoded.
  *
  *   entry:  ID | (length | field | length | value)…
- *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next number of a group or consumer    all wide
+ *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
  *
- * The head's last ID is 0-0 while it is that of the last entry. So adding an entry doesn't change the head.
+ * All numbers in the head are wide. The head stores 0-0 as the last ID as long as that ID equals the last entry's ID,
+ * so adding an entry doesn't change the head.
  */
 import {
   copyBytes,
@@ -25,7 +27,7 @@ import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream
 export const STREAM: ValueType<Stream> = {
   code: 5,
   name: 'stream',
-  // Entries are only added at the end, so they fill their pages as a list does, and are charged as little.
+  // Entries are only appended, so they fill their pages like list elements and are charged at the same low rate.
   trees: [false, true],
   canPack: false,
   create: () => new Stream(STREAM),
@@ -40,15 +42,17 @@ export class Stream extends Collection {
   readonly lastId = new StreamId();
   /** The highest ID that XDEL has removed. */
   readonly maxDeletedId = new StreamId();
-  /** The ID of the entry that was shown last, … */
+  /** The current entry's ID. */
   readonly shownId = new StreamId();
-  /** … and its fields and values, each after its length. Valid until the stream is used again, or the command pauses. */
+  /**
+   * The current entry's length-prefixed fields and values. Valid until the stream is used again or the command pauses.
+   */
   readonly shown = new RecordCursor();
   private readonly tagged = this.parts[1] as Records;
   readonly groups = new StreamGroups(this.tagged, this.shown, this);
   private removedCount = 0;
   private nextNumber = 0;
-  /** The head is stored, and leaves the last ID to the last entry. */
+  /** Whether the stored head omits the last ID, which then comes from the last entry. */
   private isLastIdImplied = false;
 
   override get encoding(): string {
@@ -64,7 +68,7 @@ export class Stream extends Collection {
     return Math.min(this.removedCount + this.size, Number.MAX_SAFE_INTEGER);
   }
 
-  /** 0-0 if there is no entry. Valid until another entry is shown. */
+  /** 0-0 if the stream is empty. Valid until another entry is read. */
   get firstId(): StreamId {
     return this.size === 0 ? ZERO_ID : this.at(0);
   }
@@ -92,7 +96,7 @@ export class Stream extends Collection {
 
   // Entries.
 
-  /** Shows the entry at an index below `size`, and returns `shownId`. */
+  /** Moves to the entry at `index`, which must be less than `size`, and returns `shownId`. */
   at(index: number): StreamId {
     return this.shown.reset(this.records.read(index)).id(this.shownId);
   }
@@ -112,7 +116,7 @@ export class Stream extends Collection {
   indexOf(id: StreamId, isAfter = false): number {
     const bound = isAfter ? 1 : 0;
     let high = this.size - 1;
-    // Most searches end at an end: readers have caught up, and there is nothing to trim.
+    // Most searches land at either end of the stream, because readers have caught up or there is nothing to trim.
     if (high < 0 || this.at(high).compare(id) < bound) return high + 1;
     if (this.at(0).compare(id) >= bound) return 0;
     let low = 1;
@@ -134,7 +138,9 @@ export class Stream extends Collection {
     return this.size > 0 && this.at(this.size - 1).compare(id) > 0;
   }
 
-  /** Adds an entry whose fields and values are the arguments from `firstAt` on. `id` must be higher than `lastId`. */
+  /**
+   * Adds an entry whose fields and values are the arguments starting at `firstAt`. `id` must be higher than `lastId`.
+   */
   appendArguments(id: StreamId, args: Arguments, firstAt: number): void {
     const w = beginRecord();
     id.write(w);
@@ -255,7 +261,7 @@ export class Stream extends Collection {
 
   // How far a group has read. As in Redis, this is unknown (null) where deleted entries make it ambiguous.
 
-  /** Moves a group on to the entry `id`, which follows its last one. The caller stores the group. */
+  /** Advances a group to the entry `id`, which follows its last delivered entry. The caller stores the group. */
   advance(group: Group, id: StreamId): void {
     group.lastId.copy(id);
     const { entriesRead, lastId } = group;
@@ -270,14 +276,14 @@ export class Stream extends Collection {
     return read === null ? null : this.entriesAdded - read;
   }
 
-  /** Whether XDEL may have removed an entry that is neither before `id` nor before the first entry. */
+  /** Whether XDEL may have removed an entry that is at or after both `id` and the first entry. */
   private hasGapsFrom(id: StreamId): boolean {
     const { maxDeletedId } = this;
     if (this.size === 0 || maxDeletedId.isZero) return false;
     return id.compare(maxDeletedId) <= 0 && this.firstId.compare(maxDeletedId) <= 0;
   }
 
-  /** How many of all entries ever added have at most this ID. It is known only at the ends. */
+  /** How many of all entries ever added have an ID up to `id`. This is only known at either end of the stream. */
   private entriesUpTo(id: StreamId): number | null {
     const order = id.compare(this.lastId);
     if (order > 0) return null;
@@ -308,7 +314,7 @@ export class Stream extends Collection {
     this.maxDeletedId.write(w, true);
     writeNumber(w, this.removedCount, true);
     writeNumber(w, this.nextNumber, true);
-    // In this order the tree keeps its page.
+    // Doing it in this order lets the tree keep its page.
     const hasHead = tagged.count > 0;
     tagged.insert(0, w.buffer, 0, w.length);
     if (hasHead) tagged.remove(1, 2);
@@ -326,7 +332,7 @@ function idOf(string: Uint8Array = EMPTY_BYTES): StreamId | null {
   return string.length <= ID_TEXT_BYTES_MAX && id.parse(string, 0, string.length, 0) ? id : null;
 }
 
-/** -1 unless the string is a whole number of up to 20 digits. */
+/** Parses a whole number of up to 20 digits. Returns -1 for any other string. */
 function numberOf(string: Uint8Array | undefined): number {
   const text = wordOf(string);
   return /^\d{1,20}$/.test(text) ? Math.min(Number(text), Number.MAX_SAFE_INTEGER) : -1;

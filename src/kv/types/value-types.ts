@@ -21,7 +21,7 @@ export function valueTypeNamed(name: CollectionType): ValueType {
   );
 }
 
-/** What TYPE replies for an item with this `Item.type`. */
+/** The TYPE reply for an item with this `Item.type`. */
 export function typeNameOf(code: number): string {
   return valueTypeWithCode(code)?.name ?? 'string';
 }

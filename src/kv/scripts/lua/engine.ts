@@ -14,7 +14,7 @@ import { Machine } from './vm/machine.js';
 export { SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
 
 const CHUNK_NAME = 'user_script';
-/** For setting up a run. */
+/** The cost of setting up a run. */
 const RUN_STEPS = 50;
 
 /** Immutable, so any number of runs can share it. A run is charged the same whether or not the script was cached. */

@@ -4,7 +4,7 @@ import type { CreateSha1 } from '../../../ports/index.js';
 import type { Arguments } from '../../encoding/arguments.js';
 import type { Pausable, WorkBudget } from '../../work-budget.js';
 
-/** What a script is given, as positions in `bytes`. */
+/** A script's inputs, as positions in `bytes`. */
 export interface ScriptInput {
   readonly bytes: Uint8Array;
   /** u32 number of keys | u32 number of arguments | u32 length and bytes of each. Already validated. */
@@ -14,14 +14,14 @@ export interface ScriptInput {
   readonly budget: WorkBudget;
 }
 
-/** What a script can reach. */
+/** The services that are available to a script. */
 export interface ScriptHost {
   /** For `redis.sha1hex`. */
   readonly createSha1: CreateSha1;
   /**
-   * Runs a command and appends its reply in that version of RESP. Returns null when the reply is complete, or else the
-   * rest of the work. Charges the budget for the command, but not for converting arguments and reply.
-   * Returning the rest costs steps, so whether it does must not depend on `shouldPause`.
+   * Runs a command and appends its reply in the given RESP version. Returns null if the reply is complete, or else a
+   * generator that finishes the work. Charges the budget for the command, but not for converting the arguments and the
+   * reply. Returning a generator costs steps, so the decision to return one must not depend on `shouldPause`.
    * @throws BudgetExceededError
    */
   call(args: Arguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;

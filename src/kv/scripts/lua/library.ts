@@ -77,10 +77,13 @@ export function checkFunction(runtime: Runtime, args: LuaValue[], index: number)
   return value;
 }
 
-/** Arguments that may be converted to numbers without a pause. */
+/** The maximum number of arguments to convert to numbers without a pause. */
 const CONVERSIONS_MAX = 16;
 
-/** For a function that takes any number of numbers: if there are many, those that are strings are converted with pauses. */
+/**
+ * Wraps a function that takes a variable number of numeric arguments. If there are many, string arguments are converted
+ * first, with pauses.
+ */
 export function withManyNumbers(body: (runtime: Runtime, args: LuaValue[]) => Results): NativeBody {
   function* convertFirst(runtime: Runtime, args: LuaValue[]): Task {
     const { budget } = runtime;

@@ -147,7 +147,7 @@ const INVERSE_ODD_NUMBERS = Array.from({ length: 18 }, (_, i) => divide(ONE, wid
 
 /** Bits after the point in fixed-point numbers: enough to reduce the largest double modulo pi/2. */
 const FIXED_BITS = 1200n;
-/** Of those, the bits that matter for a `Wide`. */
+/** The number of those bits that matter for a `Wide`. */
 const KEPT_BITS = 240;
 
 /** atanh(1/n) if `sign` is 1, and atan(1/n) if it's -1, in fixed point. Constants are derived from these. */
@@ -298,7 +298,9 @@ const PI = times(HALF_PI, 2);
 const SIN_SERIES = inverseFactorials(1, 2, 12);
 const COS_SERIES = inverseFactorials(0, 2, 12);
 
-/** From here on, an angle is reduced with big integers, which is slower. It has at most 12 bits after the point. */
+/**
+ * Angles of this size or larger are reduced with big integers, which is slower. They have at most 12 fractional bits.
+ */
 export const HUGE_ANGLE = powerOfTwo(40);
 const HUGE_ANGLE_FRACTION_BITS = 12;
 

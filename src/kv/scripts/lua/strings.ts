@@ -2,7 +2,7 @@
 import type { ByteWriter } from '../../../base/index.js';
 import type { WorkBudget } from '../../work-budget.js';
 
-/** What V8 needs for a string besides its bytes. */
+/** V8's memory overhead per string. */
 const STRING_OVERHEAD_BYTES = 32;
 /** The longest string. It bounds the work of the operations that can't pause, such as a concatenation. */
 export const STRING_BYTES_MAX = 32 * 1024 * 1024;
@@ -44,7 +44,7 @@ export function writeString(out: ByteWriter, text: string, start = 0, end = text
   out.length = at;
 }
 
-/** Parts that are joined into one string at a time, so that many tiny parts don't keep much memory. */
+/** How many parts are joined at a time, so that many tiny parts don't retain much memory. */
 const PARTS_MAX = 1024;
 
 /** Collects the parts of a string, and charges for each before it is added. */
@@ -77,7 +77,7 @@ export class StringBuilder {
  * @throws BudgetExceededError
  */
 export function substring(text: string, start: number, end: number, budget: WorkBudget): string {
-  // V8 has all strings of one byte in a table.
+  // V8 keeps all single-byte strings in a shared table.
   if (end - start > 1) budget.allocate(STRING_OVERHEAD_BYTES);
   budget.charge(1);
   return text.slice(start, end);

@@ -22,7 +22,7 @@ const SHORT_STRING_BYTES = 32;
 /** Hashing can't pause, so it covers only the start of a huge key. */
 const HASHED_BYTES_MAX = 64 * 1024;
 
-/** Stands for both parts while they are empty. Never written. */
+/** The shared placeholder for an empty array part or hash part. Never modified. */
 const EMPTY: LuaValue[] = [];
 
 export class LuaTable extends LuaObject {
@@ -36,8 +36,8 @@ export class LuaTable extends LuaObject {
   /** Key, value, key, value … A removed key stays, with a nil value, until the next rebuild. */
   private entries = EMPTY;
   /**
-   * Up to `mask`, open addressing: 1 + the position of a key in `entries`, or 0. At most half full. After that, the hash of
-   * each entry.
+   * Positions up to `mask` form an open-addressing index that is at most half full. Each holds 1 + the position of a
+   * key in `entries`, or 0. The remaining positions hold each entry's hash.
    */
   private slots: Int32Array | null = null;
   private mask = 0;
@@ -230,7 +230,7 @@ function hashOf(key: LuaValue, budget: WorkBudget): number {
   } else if (typeof key === 'object') {
     hash = key.id;
   } else if (typeof key === 'number' && key === key) {
-    // The bits of NaN differ between CPUs, and those of 0 and -0 from each other.
+    // The bits of NaN differ between CPUs, and 0 and -0 have different bits.
     numberBits.setFloat64(0, key + 0);
     hash = numberBits.getInt32(0) ^ Math.imul(numberBits.getInt32(4), 0x9e3779b1);
   }

@@ -10,7 +10,7 @@ const INTEGER_BYTES = 8;
 const view = new DataView(new ArrayBuffer(8));
 const bytes = new Uint8Array(view.buffer);
 
-/** Truncates to 64 bits, as a cast does in C on x86-64. Beyond 8 bytes, zeros follow. */
+/** Truncates to 64 bits, as a C cast does on x86-64. Any bytes beyond the first 8 are zero. */
 export function packInteger(number: number, size: number, order: ByteOrder): string {
   const integer = number >= 2 * INT64_LIMIT ? 0 : number >= -INT64_LIMIT ? Math.trunc(number) : -INT64_LIMIT;
   view.setUint32(0, Math.floor(integer / WORD_LIMIT));
@@ -20,7 +20,7 @@ export function packInteger(number: number, size: number, order: ByteOrder): str
   return order === 'big' ? low.padStart(size, '\0') : low.padEnd(size, '\0');
 }
 
-/** Every NaN has the same bytes: those of the positive quiet NaN. */
+/** Every NaN is encoded as the positive quiet NaN. */
 export function packFloat(number: number, size: 4 | 8, order: ByteOrder): string {
   if (number !== number) {
     view.setUint32(0, 0x7ff80000);
@@ -58,7 +58,7 @@ export function unpackFloat(text: string, at: number, size: 4 | 8, order: ByteOr
   return number === number ? number : NaN;
 }
 
-/** The position in `bytes` of byte `index` of a number. It ends at the end of `bytes`. */
+/** The position in `bytes` of a number's byte `index`. The number is aligned to the end of `bytes`. */
 function positionOf(index: number, size: number, order: ByteOrder): number {
   return order === 'big' ? bytes.length - size + index : bytes.length - 1 - index;
 }

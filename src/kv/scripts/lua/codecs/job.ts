@@ -4,9 +4,12 @@ import type { Results, Task } from '../values.js';
 
 /** The most bytes of a string that one `advance` converts or scans. */
 export const PIECE_BYTES = 4096;
-/** For creating a job and its result. */
+/** The cost of creating a job and its result. */
 export const SETUP_STEPS = 10;
-/** For a table that a decoder creates, besides its memory. It usually survives several garbage collections. */
+/**
+ * The cost of a table that a decoder creates, apart from its memory. Such a table usually survives several garbage
+ * collections.
+ */
 export const TABLE_STEPS = 24;
 /** A job that needs more steps continues in a generator. This must not depend on where slices end. */
 const BATCH_STEPS = 4000;

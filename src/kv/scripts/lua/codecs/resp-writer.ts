@@ -17,11 +17,14 @@ export const REPLY_DEPTH_MAX = 1000;
 export const ERROR_BYTES_MAX = 64 * 1024;
 
 const ELEMENT_STEPS = 6;
-/** For looking up the fields that give a table a special meaning. */
+/** The cost of looking up the fields that give a table a special meaning. */
 const LOOKUP_STEPS = 8;
-/** For formatting an integer that has more than 32 bits. */
+/** The cost of formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
-/** For an element whose type RESP2 doesn't have. The front end may have to convert it, and can't pause while it does. */
+/**
+ * The cost of an element whose type doesn't exist in RESP2. The front end may have to convert it, and can't pause while
+ * it does.
+ */
 const RESP3_TYPE_STEPS = 50;
 const SPACE = 32;
 const DIGIT_0 = 48;
@@ -33,7 +36,7 @@ export function doubleToString(number: number, budget: WorkBudget): string {
   return String(number);
 }
 
-/** The part of an error message that is kept. Like Redis, it ends at a zero byte. */
+/** Truncates an error message. As in Redis, a zero byte ends the message. */
 export function truncateError(message: string): string {
   return beforeZeroByte(message.slice(0, ERROR_BYTES_MAX));
 }
@@ -48,7 +51,7 @@ export function isLineBreak(byte: number): boolean {
   return byte === CR || byte === LF;
 }
 
-/** Appends the reply of a script that failed with `error` in that line. */
+/** Appends the reply for a script that failed with `error` on the given line. */
 export function writeErrorReply(
   runtime: Runtime,
   error: LuaValue,
@@ -78,7 +81,7 @@ export class RespWriter implements Job {
   private readonly start: number;
   private isStarted = false;
   private walk: TableWalk | null = null;
-  /** The header that `walk` gets once it is measured. */
+  /** The header type to write for `walk` once it has been measured. */
   private walkType: number = RespType.map;
   /** A string that is written up to `textAt`, or null. */
   private text: string | null = null;
@@ -152,7 +155,7 @@ export class RespWriter implements Job {
     if (integer >= 0 && integer === (integer | 0))
       return writeHeader(this.out, RespType.integer, integer | 0);
     this.budget.charge(LARGE_INTEGER_STEPS);
-    // What doesn't fit, including NaN, becomes the lowest integer, as it does in Redis on x86-64.
+    // Out-of-range values, including NaN, become the lowest integer, as they do in Redis on x86-64.
     const fitting = Math.abs(integer) < INT64_LIMIT ? integer : -INT64_LIMIT;
     this.writeLine(RespType.integer, String(Number.isSafeInteger(fitting) ? fitting : BigInt(fitting)));
   }
@@ -243,7 +246,7 @@ function beforeZeroByte(text: string): string {
   return end < 0 ? text : text.slice(0, end);
 }
 
-/** Writes spaces for CR and LF, with which a script could otherwise forge replies. */
+/** Replaces CR and LF with spaces, because a script could otherwise use them to forge replies. */
 function writeInLine(out: ByteWriter, text: string, start: number, end: number): void {
   out.reserve(end - start);
   for (let i = start; i < end; i++) {

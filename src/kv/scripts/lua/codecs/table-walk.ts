@@ -32,7 +32,7 @@ export class TableWalk {
     this.depth = parent === null ? 1 : parent.depth + 1;
   }
 
-  /** Looks at some more keys. Returns true when it has seen all of them. */
+  /** Scans the next batch of keys. Returns true once all keys have been scanned. */
   measure(): boolean {
     const { table, budget } = this;
     for (let i = 0; i < KEYS_PER_MEASURE; i++) {

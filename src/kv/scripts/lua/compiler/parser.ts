@@ -92,7 +92,7 @@ const UNARY_PRECEDENCE = 7;
 const LIST_BATCH = 50;
 /** Registers in which a `for` loop keeps its state. */
 const LOOP_REGISTERS = 3;
-/** For unwinding V8's stack by one level of nesting after an error. */
+/** The cost of unwinding V8's stack by one level of nesting after an error. */
 const LEVEL_STEPS = 100;
 
 class Parser {

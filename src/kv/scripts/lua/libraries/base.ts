@@ -62,7 +62,7 @@ function* pcall(runtime: Runtime, args: LuaValue[]): Task {
   }
 }
 
-/** The handler runs after the stack is unwound. Without the `debug` library, scripts can hardly tell. */
+/** The handler runs after the stack is unwound. Scripts can barely observe this without the `debug` library. */
 function* xpcall(runtime: Runtime, args: LuaValue[]): Task {
   const handler = checkAny(runtime, args, 1);
   let value: LuaValue;
@@ -210,7 +210,7 @@ function loadSource(runtime: Runtime, source: string, name: string): Results {
     displayName(name, RUNTIME_NAME_BYTES),
     machine.depth,
   );
-  // The compiler's own budget bounds what it uses before it is charged here.
+  // The compiler's own budget limits its work until that work is charged here.
   runtime.budget.charge(steps);
   runtime.budget.allocate(memoryBytes);
   return typeof result === 'string'
@@ -252,7 +252,7 @@ function collectgarbage(runtime: Runtime, args: LuaValue[]): LuaValue {
   const option = checkString(runtime, args, 0, 'collect');
   checkInteger(runtime, args, 1, 0);
   if (option === 'count') return allocatedKib(runtime);
-  // Every step finishes a cycle, so that a loop that waits for one ends.
+  // Every step reports a finished cycle, so that a loop that waits for the end of a cycle terminates.
   if (option === 'step') return true;
   if (option === 'collect' || option === 'stop' || option === 'restart') return 0;
   // Lua's default for both settings.

@@ -186,7 +186,7 @@ class JsonEncoder implements FunctionJob {
 
 const TOKEN_STEPS = 2;
 const ESCAPE_STEPS = 3;
-/** For a number that isn't a short integer. */
+/** The cost of a number that isn't a short integer. */
 const NUMBER_STEPS = 16;
 /** A number ends after this many bytes, since converting it can't pause. */
 const NUMBER_BYTES_MAX = PIECE_BYTES;
@@ -487,7 +487,10 @@ const INSTANCE_BYTES = 4096;
 const INSTANCE_STEPS = 200;
 const SWITCH: readonly Switch[] = ['off', 'on'];
 
-/** A setting that is an argument of a configuration function. It changes unless that is nil, and returns its value. */
+/**
+ * Handles one argument of a configuration function: updates the setting unless the argument is nil, and returns the
+ * setting's value.
+ */
 type Option = (runtime: Runtime, settings: JsonSettings, args: LuaValue[], index: number) => LuaValue;
 
 type NamesOf<T> = { [K in keyof JsonSettings]: JsonSettings[K] extends T ? K : never }[keyof JsonSettings];
@@ -495,7 +498,7 @@ type NamesOf<T> = { [K in keyof JsonSettings]: JsonSettings[K] extends T ? K : n
 function integerOption(name: NamesOf<number>, min: number, max = INT32_MAX): Option {
   return (runtime, settings, args, index) => {
     const value = checkInteger(runtime, args, index, settings[name]);
-    // Redis blames the first argument, whichever is wrong.
+    // Redis always reports the first argument, no matter which one is wrong.
     if (value < min || value > max)
       throw runtime.argumentError(0, `expected integer between ${min} and ${max}`);
     return (settings[name] = value);

@@ -174,7 +174,7 @@ class PackJob extends FormatJob {
     if (type === 'signed' || type === 'unsigned')
       return packInteger(checkNumber(runtime, args, index), size, order);
     const text = checkString(runtime, args, index);
-    // Redis blames the next argument.
+    // Redis reports this error for the next argument.
     if (text.length < size) throw runtime.argumentError(index + 1, 'string too short');
     return type === 'chars' ? text.slice(0, size) : text;
   }

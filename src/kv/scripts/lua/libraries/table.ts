@@ -15,13 +15,13 @@ import {
 } from '../values.js';
 import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } from '../library.js';
 
-/** Elements that are moved without a pause. */
+/** The maximum number of elements to move without a pause. */
 const MOVE_ELEMENTS_MAX = 16_384;
 /** Two copies of an element, and a boxed number. */
 const SORT_ELEMENT_BYTES = 32;
-/** Starting and finishing a task. */
+/** The cost of starting and finishing a task. */
 const TASK_STEPS = 10;
-/** Suspending a task to call a function, besides the call itself. */
+/** The cost of suspending a task to call a function, not counting the call itself. */
 const CALLBACK_STEPS = 10;
 /** `sort` leaves the comparison of longer strings to the interpreter. */
 const SORT_STRING_BYTES_MAX = 1024;
@@ -50,7 +50,10 @@ function* concat(runtime: Runtime, args: LuaValue[]): Task {
   return out.finish();
 }
 
-/** Fills `count` elements, from the index `start` on in the given direction, each with the value of the next one. */
+/**
+ * Overwrites `count` elements, each with the value of the next one, starting at `start` and moving in the given
+ * direction.
+ */
 function shift(array: LuaValue[], start: number, count: number, direction: 1 | -1, budget: WorkBudget): void {
   budget.charge(count >> 1);
   for (let at = start, end = start + count * direction; at !== end; at += direction)

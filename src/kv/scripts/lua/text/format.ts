@@ -16,7 +16,7 @@ const INT64_LIMIT = powerOfTwo(63);
 
 const FORMAT_STEPS = 10;
 const DIRECTIVE_STEPS = 10;
-/** Converting a number that isn't a safe decimal integer. */
+/** The cost of converting a number that isn't a safe decimal integer. */
 const RADIX_STEPS = 20;
 /** Bytes that `%q` scans without a pause. */
 const QUOTE_BYTES = 4096;

@@ -25,7 +25,7 @@ import { Matcher, PATTERN_BYTES_MAX } from './matcher.js';
 
 // The functions that take a pattern: `find`, `match`, `gmatch` and `gsub`.
 
-/** An iterator of `gmatch`, with its closures. */
+/** The memory for a `gmatch` iterator and its closures. */
 const ITERATOR_BYTES = 320;
 const GSUB_STEPS = 16;
 
@@ -176,7 +176,7 @@ const CHUNK_BYTES = 4096;
 /** Never in use across a pause. */
 const chunk = new Uint8Array(CHUNK_BYTES);
 
-/** A position that may count from the end, as one that counts from 1. */
+/** Converts a position that may be relative to the end into a 1-based position. */
 function absolute(position: number, text: string): number {
   return position < 0 ? text.length + position + 1 : position;
 }

@@ -27,16 +27,16 @@ import {
 
 /** Throwing an exception is slow in V8. Charged each time that an error reaches this loop. */
 const THROW_STEPS = 400;
-/** For creating a generator, or resuming one to receive the results of its call. */
+/** The cost of creating a generator, or of resuming one to receive the results of its call. */
 const TASK_STEPS = 8;
 
 export class Interpreter {
-  /** Once the script has ended: its first result, or else its error and the line that raised it. */
+  /** Set when the script finishes: its first result, or else its error and the line that raised it. */
   result: LuaValue = undefined;
   error: LuaError | null = null;
   errorLine = 0;
   private isStarted = false;
-  /** Whether `error` is on its way to a task that may catch it. */
+  /** Whether `error` is propagating to a task that may catch it. */
   private isUnwinding = false;
   /** Whether the top task has yielded only to pause. Resuming it is free, or pauses would change the charges. */
   private isTaskPaused = false;
@@ -44,7 +44,7 @@ export class Interpreter {
   constructor(private readonly machine: Machine) {}
 
   /**
-   * Runs until the script ends, and then returns true, or until the slice is over.
+   * Runs until the script finishes or the time slice ends. Returns true if the script finished.
    * @throws BudgetExceededError
    */
   run(): boolean {
@@ -138,7 +138,7 @@ export class Interpreter {
   }
 }
 
-/** What finding a key in a table costs, in addition to the instruction's step. */
+/** The cost of a table lookup, in addition to the instruction's step. */
 const LOOKUP_STEPS = 1;
 /** Mostly the garbage collector's work, if the table survives. */
 const NEW_TABLE_STEPS = 10;

@@ -110,10 +110,10 @@ export class Thread extends LuaObject {
   readonly stack: LuaValue[] = [undefined];
   /** The slot after the last of a variable number of values. */
   top = 0;
-  /** Its own share of the depth counter, and that of the threads that wait for it. */
+  /** This thread's share of the depth counter, and the share of the threads that are waiting for it. */
   depth = 0;
   outerDepth = 0;
-  /** Frames are charged only when there are more of them than ever before. */
+  /** Frames are charged only when their number reaches a new maximum. */
   frameCount = 0;
   chargedFrameCount = 0;
   resumer: Thread | null = null;
@@ -177,7 +177,7 @@ export class Machine implements OperatorRuntime {
     this.thread.status = 'running';
   }
 
-  // What library functions use.
+  // The interface for library functions.
 
   newId(): number {
     return ++this.lastId;
@@ -222,7 +222,10 @@ export class Machine implements OperatorRuntime {
     return this.raise(this.thread.frame?.native ? 1 : 0, message);
   }
 
-  /** An error. A message gets the position of the function `level` calls up from the running one, if that is Lua code. */
+  /**
+   * Creates an error. A message is prefixed with the position of the function that is `level` calls above the running
+   * one, if that function is Lua code.
+   */
   raise(level: number, value: LuaValue): LuaError {
     const message = typeof value === 'number' ? numberToString(value, this.budget) : value;
     if (typeof message !== 'string') return new LuaError(value);
@@ -318,8 +321,8 @@ export class Machine implements OperatorRuntime {
   }
 
   /**
-   * Copies the `count` values from `source[start]` on to `slot`, adjusted to `wanted` values, and sets the top after them.
-   * Within the stack, the target must be below the source or apart from it.
+   * Copies `count` values starting at `source[start]` to `slot`, pads or truncates them to `wanted` values, and sets
+   * the top after them. When copying within the stack, the target must be below the source or not overlap it.
    */
   copyValues(source: readonly LuaValue[], start: number, count: number, slot: number, wanted: number): void {
     const { thread } = this;
