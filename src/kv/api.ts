@@ -22,7 +22,7 @@ export interface KvOptions {
   /** A safe, non-negative integer. Replicated state: equal in all shards of a cluster. */
   readonly hashSeed: number;
   readonly valueBytesMax: number;
-  /** The slots that the shard was created with. Its log changes them from there. */
+  /** The slot range that the shard was created with. Later log entries can change it. */
   readonly firstSlot: number;
   /** Inclusive. */
   readonly lastSlot: number;
@@ -41,8 +41,8 @@ export interface KvOptions {
   /** Steps after which `apply` and `read` pause, and the caller must continue them. Default: they never pause. */
   readonly sliceSteps?: number;
   /**
-   * The positions of the requests in an entry that an operator turned into errors. They come from the meta group, and
-   * are the same on every replica (docs/decisions/0073-apply-failures.md).
+   * Returns the positions of the requests in an entry that an operator has marked to fail instead of being applied.
+   * They come from the meta group, and are the same on every replica (docs/decisions/0073-apply-failures.md).
    */
   readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }
@@ -50,7 +50,10 @@ export interface KvOptions {
 /** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
 export type ReadStatus = 'done' | 'needs_time' | 'paused';
 
-/** Counts for metrics. `items` are those of both tiers; `bytes` and `coldBytes` are those of keys and values in each. */
+/**
+ * Counts for metrics. `items` covers both tiers. `bytes` and `coldBytes` are the size of the keys and values in each
+ * tier.
+ */
 export type KvFigures = Readonly<
   Record<'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates', number>
 >;
@@ -68,9 +71,9 @@ export interface Kv extends StateMachine, ValueLengths {
   databaseFigures(): readonly DatabaseFigures[];
   /** Items in memory, of all databases, including expired ones that are not reaped yet. */
   readonly itemCount: number;
-  /** Bytes of their keys and values. */
+  /** Total size of those items' keys and values. */
   readonly bytes: number;
-  /** It comes from the options, or from the last snapshot that was loaded. */
+  /** Comes from the options, or from the last snapshot that was loaded. */
   readonly hashSeed: number;
   readonly firstSlot: number;
   readonly lastSlot: number;
@@ -92,9 +95,9 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Speeds up the next few of the reads in `bytes`, from number `first` on. Each read ends where the next one begins, at its
-   * element of `ends`. Returns the number of the first read that was left out. No read may be paused, and the reads' bytes
-   * must never change.
+   * Speeds up the next few reads in `bytes`, starting at read number `first`. `ends` holds the end offset of each read,
+   * which is also where the next read starts. Returns the number of the first read that wasn't prefetched. No read may
+   * be paused, and the reads' bytes must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
   /** Whether the last read, or its last slice, took only a few microseconds, judging by its steps. */
@@ -113,7 +116,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /** A lower bound of when the next item expires (ms, log time); Infinity when no item has an expiry. */
   nextDueMs(): number;
 
-  /** The state machine itself, as the part that write admission uses to keep the shard within its budget. */
+  /** The state machine itself, as used by write admission to keep the shard within its budget. */
   readonly memory: Kv;
   /** Memory of the table and the evictor. */
   readonly memoryBytes: number;
@@ -127,13 +130,13 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly ownership: Ownership;
   /** The record of keys that were used together across slots, including expired entries. */
   readonly links: readonly LinkedKeys[];
-  /** Removes and returns the links that reads have shown, for an `addLinks` command; null if there are none. */
+  /** Removes and returns the links that reads have recorded, for an `addLinks` command. Null if there are none. */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`. */
   readonly isDroppingStrays: boolean;
   /** Whether a placement has its slot in this shard. */
   readonly hasPlacedKeys: boolean;
-  /** The part of `charge` that is placed keys which are never evicted. */
+  /** The part of `charge` used by placed keys that are never evicted. */
   readonly queueBytes: number;
   /** The shard's share of the transactions across shards. A snapshot replaces the object. */
   readonly transactions: ShardTransactions;
@@ -147,27 +150,27 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** These two are about the request of the last `growthOf`; see requests/admission.ts. */
+  /** These two methods refer to the request last passed to `growthOf`. See requests/admission.ts. */
   mayWriteToDisk(): boolean;
   addsNothing(): boolean;
   /** Null unless the shard may have cold items. */
   readonly coldTier: ColdTier | null;
-  /** Whether the key of database 0 is on disk. It doesn't count as a use. */
+  /** Whether this key in database 0 is on disk. Doesn't count as an access. */
   isCold(key: Uint8Array): boolean;
   /** Not part of the state. Replaces the evictor, and with it all access statistics. `seed` is for its random choices. */
   setEviction(policy: EvictionPolicy, seed: number): void;
   /**
-   * `stateHash` after the entry of this index. The last 1,000 are kept; null for any other. An entry with a `mark`
-   * always has one.
+   * The `stateHash` after the entry at this index, or null if it isn't among the last 1,000 hashes kept. An entry with
+   * a `mark` always gets a hash.
    */
   hashAt(index: LogIndex): string | null;
   /** All hashes kept up to this index, in the encoding of state-hash.ts. */
   hashesUpTo(index: LogIndex): Uint8Array;
-  /** Begins to hash the present items again. */
+  /** Starts recomputing the hash of the current items. */
   rehash(): StateRehash;
   /**
-   * How far the shard's time is ahead of the wall clock, in milliseconds; 0 while they agree. Not part of the state:
-   * reads subtract it, to answer by the wall clock. Writes get it from their entry.
+   * How far the shard's time is ahead of the wall clock, in milliseconds (0 while they agree). Not part of the state.
+   * Reads subtract it to reply in wall-clock time. Writes get the offset from their log entry.
    */
   aheadOfWallMs: number;
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
@@ -179,9 +182,9 @@ export interface Kv extends StateMachine, ValueLengths {
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */
   sweep(cursor: number, into: Item, visit: () => void): number;
-  /** Not part of the state. A snapshot that is loaded removes the sampler. */
+  /** Not part of the state. Loading a snapshot removes the sampler. */
   setSampler(sampler: KeySampler | null): void;
-  /** Compacts the table by at most `itemsMax` items, to give memory back; false when there was nothing to do. */
+  /** Compacts the table by at most `itemsMax` items to release memory. Returns false if there was nothing to do. */
   maintain(itemsMax: number): boolean;
   /**
    * Empties the table and releases its frozen views, which is necessary because all tables share memory. A snapshot

@@ -1,10 +1,10 @@
 /**
- * Measures how keys are used on one node, for all its shards and whatever protocol the commands came by
- * (docs/decisions/0065-key-sampling.md). It is not part of the replicated state, and decides no result. There are two samples:
+ * Measures key usage on one node, across all its shards and protocols (docs/decisions/0065-key-sampling.md). It isn't
+ * part of the replicated state and never affects a result. There are two samples:
  *
- *   - Uses are drawn at random, about `SAMPLES_PER_ROUND` between two calls of `advance`. They give hot keys, the load of slots,
- *     and the reads and misses of prefixes. With little load every use is drawn.
- *   - Keys are chosen by their hashes, and followed through expiry and eviction. They explain misses.
+ *   - Accesses are sampled at random, about `SAMPLES_PER_ROUND` between two calls of `advance`. They yield hot keys,
+ *     load per slot, and reads and misses per prefix. Under light load, every access is sampled.
+ *   - Keys are selected by hash and tracked through expiry and eviction. They explain why misses happen.
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
@@ -23,17 +23,17 @@ import type { Item, StoredItem } from './table/item.js';
 export interface TimeStep<T> {
   /** A multiple of the step's length, so that the steps of all nodes agree. */
   readonly atMs: WallMs;
-  /** When the first thing was counted in it. */
+  /** When the first event in this step was counted. */
   readonly firstMs: WallMs;
   readonly counts: T;
 }
 
-/** Counts of the recent past, in steps of time. A step takes memory only once something is counted in it. */
+/** Recent counts, grouped into time steps. A step uses memory only once something is counted in it. */
 class TimeWindows<T> {
   private kept: TimeStep<T>[] = [];
   private nowMs: WallMs = 0;
 
-  /** Keeps the present step and `stepCount` steps before it. */
+  /** Keeps the current step and the `stepCount` steps before it. */
   constructor(
     private readonly stepMs: number,
     private readonly stepCount: number,
@@ -45,12 +45,12 @@ class TimeWindows<T> {
     return this.kept;
   }
 
-  /** The time since the first thing was counted that is still kept. */
+  /** The time since the oldest event that is still kept. */
   get spanMs(): number {
     return Math.max(0, this.nowMs - (this.kept[0]?.firstMs ?? this.nowMs));
   }
 
-  /** The counts of the present step. */
+  /** The current step's counts. */
   get present(): T {
     const { nowMs, kept } = this;
     const atMs = nowMs - (nowMs % this.stepMs);
@@ -58,7 +58,7 @@ class TimeWindows<T> {
     return (kept.at(-1) as TimeStep<T>).counts;
   }
 
-  /** If the clock was set back, the steps of its future are dropped. */
+  /** If the clock was set back, drops the steps that are now in the future. */
   advance(nowMs: WallMs): void {
     this.nowMs = nowMs;
     const oldestMs = nowMs - (nowMs % this.stepMs) - this.stepCount * this.stepMs;
@@ -72,11 +72,11 @@ class TimeWindows<T> {
 }
 
 const SAMPLES_PER_ROUND = 24;
-/** At most one key in so many is followed, and about so many of those that exist. */
+/** At most one in `FOLLOWED_ONE_IN_MIN` keys is tracked, and about `FOLLOWED_KEYS` existing keys in total. */
 const FOLLOWED_ONE_IN_MIN = 16;
 const FOLLOWED_KEYS = 1024;
 
-/** The command that has just looked for a key. */
+/** The command that has just looked up a key. */
 export interface KeyLookup {
   readonly keyBytes: Uint8Array;
   readonly keyStart: number;
@@ -101,17 +101,17 @@ export class KeySampler {
   private slotUses = new Map<Slot, number>();
   /** Takes memory only once a key expires or is evicted. */
   private fates: KeyFates | null = null;
-  /** One use in `oneIn` is drawn: the one at which `countdown` gets to 0. */
+  /** One in `oneIn` accesses is sampled. The next sample is taken when `countdown` reaches 0. */
   private oneIn = 1;
   private countdown = 1;
   private random = 1;
   private roundSamples = 0;
   private roundUses = 0;
-  /** A key is followed if its hash has none of these bits. */
+  /** A key is tracked if its hash has none of these bits set. */
   private followedMask = FOLLOWED_ONE_IN_MIN - 1;
   private charge = 0;
 
-  /** To be called a few times a second, with the number of items on the node and the sum of their charges. */
+  /** Call this a few times per second, with the number of items on the node and the sum of their charges. */
   advance(nowMs: WallMs, items: number, charge: number): void {
     this.hotKeys.advance(nowMs);
     this.slotLoad.advance(nowMs);
@@ -129,7 +129,7 @@ export class KeySampler {
     return uses;
   }
 
-  /** Forgets what was measured of misses and evictions: it no longer holds once limits or rules have changed. */
+  /** Discards the miss and eviction statistics, which are stale once limits or rules have changed. */
   restartPrefixes(): void {
     this.prefixes.clear();
     this.fates = null;
@@ -141,14 +141,14 @@ export class KeySampler {
     this.restartPrefixes();
   }
 
-  /** A command has looked for a key, at the replica that answers it. */
+  /** Called after a command has looked up a key, on the replica that sends the reply. */
   onLookup(lookup: KeyLookup, isThere: boolean): void {
     if (--this.countdown === 0) this.sample(lookup, isThere);
     if (!isThere && !lookup.isWrite && (lookup.state.lookupHash & this.followedMask) === 0)
       this.explain(lookup);
   }
 
-  /** An item is about to change, at any replica. `isCounted`: at the one that proposed the change. */
+  /** Called on every replica before an item changes. `isCounted` is true on the replica that proposed the change. */
   onChange(kind: EventKind, item: Item, nowMs: number, isCounted: boolean): void {
     if ((item.hash & this.followedMask) === 0) this.follow(kind, item, nowMs, isCounted);
   }
@@ -179,7 +179,7 @@ export class KeySampler {
     this.drawNext();
   }
 
-  /** The gaps vary, so that a client that repeats a pattern of commands is not always seen at the same one. */
+  /** The gaps vary, so that a client with a repeating pattern of commands isn't always sampled at the same command. */
   private drawNext(): void {
     this.random = (Math.imul(this.random, 1664525) + 1013904223) | 0;
     this.countdown = 1 + ((this.random >>> 8) % (2 * this.oneIn - 1));
@@ -219,7 +219,10 @@ export class KeySampler {
     }
   }
 
-  /** What is known of keys is lost with each change, so the sample changes only when it is far too large or too small. */
+  /**
+   * Changing the sampling rate discards all tracked keys, so it changes only when the sample is far too large or too
+   * small.
+   */
   private fitFollowedKeys(items: number): void {
     const oneIn = this.followedMask + 1;
     const wanted = Math.max(FOLLOWED_ONE_IN_MIN, 2 ** Math.ceil(Math.log2(items / FOLLOWED_KEYS)));
@@ -233,15 +236,15 @@ function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
   return keyBytes.subarray(keyStart, keyEnd);
 }
 
-/** A longer key is known by its beginning, its length and its slot. */
+/** A longer key is identified by its first bytes, its length and its slot. */
 export const KEY_BYTES_SHOWN_MAX = 256;
 const HOT_STEP_MS = 10_000;
 const HOT_STEPS = 6;
 const HOT_KEYS_MAX = 512;
-/** A key that was drawn less often may have been drawn by chance. */
+/** A key with fewer samples may have been sampled by chance. */
 const SAMPLES_MIN = 10;
 
-/** One use of a key that was drawn for the sample. */
+/** One sampled access to a key. */
 export interface SampledUse {
   /** A view of the command's bytes. */
   readonly key: Uint8Array;
@@ -250,7 +253,7 @@ export interface SampledUse {
   readonly kind: 'hit' | 'miss' | 'write';
   /** The length of the value that the command found. */
   readonly valueBytes: number;
-  /** How many uses this one stands for. */
+  /** The number of accesses that this sample represents. */
   readonly weight: number;
 }
 
@@ -267,8 +270,8 @@ export interface KeyCounts {
 }
 
 /**
- * The keys that were used most in the last minute, from a sample of uses. Each step of ten seconds counts a bounded number of
- * keys. When there are more, it forgets the half that was seen least often (lossy counting).
+ * The most accessed keys of the last minute, estimated from a sample. Each 10-second step counts a limited number of
+ * keys. At that limit, it drops the less frequent half (lossy counting).
  */
 class HotKeys {
   private readonly windows = new TimeWindows(HOT_STEP_MS, HOT_STEPS, () => ({
@@ -300,7 +303,7 @@ class HotKeys {
     counts.valueBytes = valueBytes;
   }
 
-  /** The uses of all keys, and the `limit` keys with the most. */
+  /** Returns the totals for all keys, and the `limit` most accessed keys. */
   top(limit: number): { windowMs: number; reads: number; writes: number; keys: KeyCounts[] } {
     const sums = new Map<string, KeyCounts>();
     let [reads, writes] = [0, 0];
@@ -314,7 +317,7 @@ class HotKeys {
         sums.set(name, sum);
       }
     }
-    // With little load every use is counted, and then a single one is certain.
+    // Under light load every access is sampled, so even a single sample is exact.
     const isCertain = (sum: KeyCounts): boolean => sum.samples >= Math.min(SAMPLES_MIN, usesOf(sum));
     const keys = [...sums.values()].filter(isCertain).sort((a, b) => usesOf(b) - usesOf(a));
     return { windowMs: this.windows.spanMs, reads, writes, keys: keys.slice(0, limit) };
@@ -331,12 +334,12 @@ export function usesOf({ reads, writes }: Pick<KeyCounts, 'reads' | 'writes'>): 
   return reads + writes;
 }
 
-/** One character for each byte, as a key of a map. For a few hundred bytes at most. */
+/** Converts bytes to a string with one character per byte, for use as a map key. Only for up to a few hundred bytes. */
 export function textOfBytes(bytes: Uint8Array): string {
   return String.fromCharCode.apply(null, bytes as unknown as number[]);
 }
 
-/** Of keys that were seen equally often, the newer ones stay. */
+/** Among equally frequent keys, keeps the newer ones. */
 function moreFrequentHalf(keys: ReadonlyMap<string, KeyCounts>): Map<string, KeyCounts> {
   return new Map([...keys].sort(([, a], [, b]) => a.samples - b.samples).slice(keys.size / 2));
 }
@@ -346,7 +349,7 @@ export const SLOTS_PER_RANGE = 128;
 const RANGES = SLOT_COUNT / SLOTS_PER_RANGE;
 const LOAD_STEPS = 360;
 
-/** Reads and writes of the last hour by range of slots, from a sample of uses: the figures of a heat map. */
+/** Sampled reads and writes of the last hour, by slot range. This is the data for the heat map. */
 class SlotLoad {
   private readonly windows = new TimeWindows(LOAD_STEP_MS, LOAD_STEPS, () => ({
     reads: new Uint32Array(RANGES),
@@ -375,12 +378,12 @@ class SlotLoad {
   }
 }
 
-/** The sizes of memory, as multiples of the present one, for which saved misses are counted. */
+/** The memory sizes for which avoidable misses are counted, as multiples of the current size. */
 export const MEMORY_FACTORS: readonly number[] = [1.25, 1.5, 2, 4];
 const PREFIX_STEP_MS = 300_000;
 const PREFIX_STEPS = 3;
 export const PREFIXES_MAX = 256;
-/** As long as the prefix of a rule may be. */
+/** The maximum length of a rule's prefix. */
 const PREFIX_BYTES_MAX = 58;
 const COLON = 0x3a;
 
@@ -394,13 +397,13 @@ export interface PrefixCounts {
   readonly prefix: Uint8Array;
   reads: number;
   misses: number;
-  /** Misses of keys that had expired; the sums of their times to live, and of how long ago they had expired. */
+  /** Misses of expired keys, the sum of those keys' TTLs, and the sum of the times since they expired. */
   expiredMisses: number;
   ttlMsSum: number;
   lateMsSum: number;
   evictedKeys: number;
   evictedBytes: number;
-  /** Misses of keys that were evicted, and for each of `MEMORY_FACTORS` those that would have been hits. */
+  /** Misses of evicted keys, and how many of them would have been hits at each of `MEMORY_FACTORS`. */
   evictedMisses: number;
   readonly savedMisses: number[];
 }
@@ -420,8 +423,8 @@ const PREFIX_COUNTS = Object.keys(NO_COUNTS) as (keyof typeof NO_COUNTS)[];
 type ReadonlyCounts = Readonly<Omit<PrefixCounts, 'savedMisses'> & { savedMisses: readonly number[] }>;
 
 /**
- * Reads, misses and evictions of the last quarter of an hour, by the prefix of their keys. A prefix ends with the first colon.
- * Keys without one count under the empty prefix, and so do those beyond a bounded number of prefixes.
+ * Reads, misses and evictions of the last 15 minutes, by key prefix. A prefix ends with the first colon. Keys without a
+ * colon count under the empty prefix, as do new prefixes once `PREFIXES_MAX` is reached.
  */
 class PrefixUsage {
   private readonly windows = new TimeWindows(
@@ -438,7 +441,7 @@ class PrefixUsage {
     this.windows.advance(nowMs);
   }
 
-  /** The present counts of the key's prefix, for the caller to add to. */
+  /** Returns the current counts for the key's prefix, for the caller to increment. */
   of(key: Uint8Array): PrefixCounts {
     const step = this.windows.present;
     const prefix = prefixOfKey(key);
@@ -489,20 +492,21 @@ export type MissCause =
   | { readonly kind: 'evicted'; readonly bytesInFront: number };
 
 /**
- * Remembers of a sample of keys when they expire, or that they were evicted, so that a miss can be explained. Keys are known by
- * their hashes, in a table of a fixed size where a newer key replaces an older one.
+ * Records the expiry time or the eviction of sampled keys, so that misses can be explained. Keys are identified by
+ * hash, in a fixed-size table where a newer key replaces an older one.
  *
- * The evicted keys form a ghost list, which is a cache without values behind the real one. The bytes in front of a key are those
- * that were evicted after it and not written since. With that much more memory the key would still be there.
+ * The evicted keys form a ghost list, which extends the real cache but has no values. The bytes in front of a key are
+ * those that were evicted after it and haven't been written since. With that much more memory, the key would still be
+ * cached.
  */
 class KeyFates {
   private readonly hashes = new Uint32Array(SLOTS);
   private readonly fates = new Uint8Array(SLOTS);
-  /** The expiry, or the number of the block of its eviction. */
+  /** The expiry time, or the number of the block in which the key was evicted. */
   private readonly moments = new Float64Array(SLOTS);
-  /** The time to live in milliseconds, or the evicted bytes. */
+  /** The TTL in milliseconds, or the evicted bytes. */
   private readonly amounts = new Float32Array(SLOTS);
-  /** A ring: the bytes of each block's keys that were not written again. */
+  /** Ring buffer with, for each block, the bytes of the keys that haven't been written again. */
   private readonly blockBytes = new Float64Array(BLOCKS);
   private evictions = 0;
 

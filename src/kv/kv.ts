@@ -67,14 +67,14 @@ const SHORT_READ_STEPS_MAX = 1000;
 /** Each command in an entry follows its u32 length. */
 const LENGTH_BYTES = 4;
 
-/** An entry whose requests have not all run. */
+/** An entry whose requests haven't all run yet. */
 interface RunningEntry {
   readonly data: Uint8Array;
   readonly results: EntryResults | null;
   readonly count: number;
-  /** The positions of requests that an operator turned into errors. */
+  /** The positions of requests that an operator has marked to fail. */
   readonly skipped: readonly number[] | undefined;
-  /** The number of the request that runs, or runs next, and where its length is in `data`. */
+  /** The position of the running or next request, and the offset of its length in `data`. */
   position: number;
   at: number;
   /** The keys of the requests before this position have been prefetched. */
@@ -96,7 +96,7 @@ class ShardKv implements Kv, LocalState {
   private entry: RunningEntry | null = null;
   /** Reads in the log run on one replica only, so their debt is not part of the state. */
   private readonly readDebt: WorkDebt;
-  // The read that runs: where its result begins, and the time of `readAt`, or 0.
+  // For the running read: where its result begins, and the time passed to `readAt` (or 0).
   private readOut = new ByteWriter(1);
   private readMark = 0;
   private readAtMs = 0;
@@ -109,7 +109,7 @@ class ShardKv implements Kv, LocalState {
   private readonly hashHistory = new StateHashHistory();
   readonly feed: ChangeFeed;
   isApplying = false;
-  /** What a loaded snapshot replaced, while frozen views of it are still being read. */
+  /** Databases replaced by a loaded snapshot, kept while their frozen views are still being read. */
   private replaced: Databases[] = [];
 
   constructor(options: KvOptions) {
@@ -177,7 +177,7 @@ class ShardKv implements Kv, LocalState {
     return this.writes.memoryBytes + this.reads.memoryBytes;
   }
 
-  /** An entry without bytes (a new leader's first) changes nothing. */
+  /** An empty entry (a new leader's first entry) changes nothing. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void {
     while (this.isApplying) this.continueApply();
     const { state, writes } = this;
@@ -229,7 +229,8 @@ class ShardKv implements Kv, LocalState {
       if (entry.position === entry.prefetchedTo) this.prefetchRequests(entry);
       const start = entry.at + LENGTH_BYTES;
       const end = start + readU32(data, entry.at);
-      // A read is in the log to keep its client's order. Where no caller waits for the result it needn't run.
+      // A read is in the log only to preserve its client's order. It can be skipped on replicas where no caller is
+      // waiting.
       const isRead = start < end && !isWriteOp(data[start] as number);
       if (!isRead || results !== null) {
         const runner = isRead ? reads : writes;
@@ -290,7 +291,7 @@ class ShardKv implements Kv, LocalState {
 
   private recordHash(): void {
     const { context } = this.writes;
-    // The digest of a large value that was appended to is computed later: it costs a pass over the whole value.
+    // Hashing a large value after an append is deferred, because it takes a pass over the whole value.
     if (!this.state.databases.isSummed && !context.isMarked) return;
     context.isMarked = false;
     hashState(this.state, this.digest);
@@ -357,7 +358,7 @@ class ShardKv implements Kv, LocalState {
     const { state } = this;
     const { databases } = state;
     if (!state.handOver.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
-    // Strays, sealed keys and locked keys stay although they have expired.
+    // Strays, sealed keys and locked keys aren't reaped, even if they have expired.
     const item = new Item();
     const mayReap = (database: number): boolean =>
       item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
@@ -499,8 +500,8 @@ class ShardKv implements Kv, LocalState {
   }
 
   /**
-   * With a cold tier, items without an expiry are chosen too, to go to disk. `evict` would drop one whose disk has filled up
-   * meanwhile, which `volatile` must never do.
+   * With a cold tier, items without an expiry are also chosen, to be moved to disk. If the disk filled up in the
+   * meantime, `evict` would drop such an item, which `volatile` must never do.
    */
   private get policyInForce(): EvictionPolicy {
     return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
@@ -588,7 +589,7 @@ class ShardKv implements Kv, LocalState {
     this.feed.close();
   }
 
-  /** Drops the old state; its tables live on until their frozen views are read. */
+  /** Drops the old state. Its tables are kept until their frozen views have been read. */
   private replaceState(state: ShardState): void {
     this.dropWork(state);
     this.state.databases.clear();
@@ -671,7 +672,7 @@ class ShardKv implements Kv, LocalState {
   }
 }
 
-/** Answers as many commands as the entry claims to have, limited by what its bytes could hold. */
+/** Returns an error for each command that the entry claims to contain, up to the number that could fit in its bytes. */
 function answerMalformed(data: Uint8Array, results: EntryResults): void {
   if (data.length < ENTRY_HEADER_BYTES) return;
   const countMax = Math.floor((data.length - ENTRY_HEADER_BYTES) / LENGTH_BYTES);

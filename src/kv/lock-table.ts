@@ -1,6 +1,6 @@
 /** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
 
-/** The most bytes of a locked key's name that are shown to users. */
+/** Maximum number of bytes of a locked key's name that are shown to users. */
 export const LOCKED_KEY_NAME_BYTES_MAX = 128;
 
 /** The keys that a request uses, or that a transaction has locked. */
@@ -13,7 +13,9 @@ export interface LockSet {
   readonly isRead: boolean;
 }
 
-/** The lock of the keys with this hash, in all databases. It has 30 bits, so that V8 needn't allocate it. */
+/**
+ * The lock for all keys with this hash, in all databases. It has 30 bits, so that V8 doesn't allocate it on the heap.
+ */
 export function lockOf(hash: number): number {
   return hash & 0x3fffffff;
 }
@@ -22,7 +24,7 @@ export function lockOf(hash: number): number {
 export class LockConflict {}
 export const LOCK_CONFLICT = new LockConflict();
 
-/** A reader counts 1, and a writer more than all readers of a shard together. */
+/** A reader has weight 1. A writer outweighs all of a shard's readers combined. */
 const WRITER = 1 << 15;
 
 /** Counts the holders of each lock. It doesn't check that they are compatible. */

@@ -1,19 +1,20 @@
 /**
- * Sessions make each write apply at most once. A write that comes again with the same session and sequence gets the
- * reply that it got before, and changes nothing. Sessions are part of the replicated state: everything here follows from
- * the entries and their timestamps.
+ * Sessions ensure that each write is applied at most once. A write that is retried with the same session and sequence
+ * number gets its original reply and changes nothing. Sessions are part of the replicated state, so everything here
+ * depends only on log entries and their timestamps.
  *
- *   none --first write, before it expires--> open --it expires, by the log's time--> ended --next sweep (every 5 s)--> none
+ *   none --first write before expiry--> open --expires in log time--> expired --next sweep (every 5 s)--> none
  *
- * After a shard lost its majority (`recovered` in internal-commands.ts) all sessions that were granted before are
- * refused. This is recorded as a session with the number 0, which no client can have, and which lives as long as any
- * refused session could.
+ * After a shard recovers from a lost quorum (`recovered` in internal-commands.ts), it rejects all sessions granted
+ * before the recovery. This is recorded as session 0, which no client can have, and which lives as long as any rejected
+ * session could.
  *
- * Replies are kept whole. Long ones share a bounded room, and a write that takes something is refused before it runs while
- * that is full (docs/decisions/0106-kept-replies.md).
+ * Replies are stored in full. Long replies share a fixed amount of memory. While that memory is full, a write that
+ * removes and returns data is rejected before it runs (docs/decisions/0106-kept-replies.md).
  *
- * Invariants: apart from that, a session is never dropped before it expires. An ended session accepts no writes, even
- * before the sweep drops it. The numbers of sessions and replies are bounded, and a write beyond them changes nothing.
+ * Invariants: except in a recovery, a session is never dropped before it expires. An expired session accepts no writes,
+ * even before the sweep drops it. The numbers of sessions and replies are limited, and a write that would exceed a
+ * limit changes nothing.
  */
 import {
   ByteWriter,
@@ -30,30 +31,30 @@ import { KvError, putError, Tag } from './encoding/result.js';
 import { UnsettledPops } from './state/unsettled-pops.js';
 import { Digest } from './table/hashing.js';
 
-/** The most sessions of a shard, including ended ones that are not dropped yet. */
+/** Maximum number of sessions per shard, including expired sessions that haven't been dropped yet. */
 export const SESSIONS_MAX = 16_384;
-/** The most replies of all sessions together. */
+/** Maximum number of stored replies across all sessions. */
 export const KEPT_REPLIES_MAX = 131_072;
-/** Nodes may exceed both limits by this factor, so that no number of SDK clients can stop pops and scripts. */
+/** Node sessions may exceed both limits by this factor, so that SDK clients can never block pops and scripts. */
 const NODES_FACTOR = 2;
-/** The room for long replies. The last one that is admitted may exceed it. */
+/** Memory limit for long replies. The last reply admitted may exceed it. */
 export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
 /**
- * A session that holds less than this is still admitted, up to twice the room (a node's: four times). So sessions that have
- * gone silent don't stop the others.
+ * A session that holds less than this is still admitted, up to twice the memory limit (four times for a node's
+ * session). This keeps inactive sessions from blocking active ones.
  */
 export const SESSION_SHARE_BYTES = 64 * 1024;
-/** While the room is full, long replies of this age are dropped. */
+/** While the memory for long replies is full, long replies of this age are dropped. */
 export const LONG_REPLY_KEPT_MS = 60_000;
-/** A reply up to this length, such as a stream id or an error, is kept even when the room is full. */
+/** A reply up to this length, such as a stream id or an error, is kept even if the memory for long replies is full. */
 const ALWAYS_KEPT_BYTES_MAX = 128;
-/** A longer lifetime is refused, so that every session is dropped in the end, whatever clients ask for. */
+/** Longer lifetimes are rejected, so that every session is eventually dropped, whatever clients request. */
 export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session may be granted at most this far ahead of the log's time. */
 const SESSION_AHEAD_MS_MAX = 60_000;
-/** Number of the session that records which sessions are refused. */
+/** Number of the special session that records which sessions are rejected. */
 const REFUSAL = 0;
-/** Ended sessions are dropped when the log's time passes a multiple of this. */
+/** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
  * Until the next sweep, sessions share this many unused slots for replies. A pipelining client fills and empties its window in
@@ -68,7 +69,7 @@ export class Sessions {
   /** Sum of the digests of all sessions, in two lanes. */
   private sessionsA = 0;
   private sessionsB = 0;
-  /** Repeated writes since the program started; not part of the state. */
+  /** Duplicate writes since the process started. Not part of the state. */
   duplicates = 0;
   private readonly byNumber = new Map<number, Session>();
   private kept = 0;
@@ -76,11 +77,11 @@ export class Sessions {
   private refusedUpToMs = 0;
   private readonly digest = new Digest();
   private readonly fields = new SessionFieldsSlot();
-  /** The session of the present command. */
+  /** The current command's session. */
   private current: Session | null = null;
   private isOfNode = false;
   private timestampMs = 0;
-  /** The session that was last found in `byNumber`. The next write usually has the same. */
+  /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
 
   /** Sum of the digests of all sessions and unsettled pops, in two lanes. */
@@ -105,9 +106,9 @@ export class Sessions {
   }
 
   /**
-   * Checks a write whose session's fields are at the reader's position. Returns true when it must run, and its reply
-   * be kept (`keep`). Returns false when `out` has its reply already, and nothing must be changed. Throws
-   * `ShortBytesError`.
+   * Checks a write whose session fields are at the reader's position. Returns true if the write must run, in which case
+   * the caller passes its reply to `keep`. Returns false if the reply has already been written to `out` and the write
+   * must not run. Throws `ShortBytesError`.
    *
    * @param isOfNode See `HeaderFlag.nodeSession`.
    * @param isTaking The write may run only if its whole reply can be kept.
@@ -127,7 +128,7 @@ export class Sessions {
     const session = this.current as Session | null;
     if (refusal !== null || session === null) {
       putError(out, refusal ?? KvError.malformed);
-      // The node's clock may be far from the log's. It dates its next session by this.
+      // The node's clock may be far from log time, so it uses this timestamp for its next session.
       if (isOfNode && refusal === KvError.sessionExpired)
         out.u64(Math.max(timestampMs, this.refusedUpToMs + 1));
       return false;
@@ -175,14 +176,14 @@ export class Sessions {
     if (session !== undefined && number !== REFUSAL) this.raiseLowest(session, lowestUnanswered);
   }
 
-  /** The write was undone: a node that asks for its reply learns that it was not applied. */
+  /** Marks a write as undone. A node that requests its reply gets `notApplied`. */
   revoke(number: number, sequence: number): void {
     const session = this.byNumber.get(number);
     const place = session?.find(sequence) ?? -1;
     if (session !== undefined && place >= 0) this.replaceReply(session, place, NOT_APPLIED);
   }
 
-  /** Drops ended sessions, and old replies that fill the room, every few seconds of the log's time. */
+  /** Every few seconds of log time, drops expired sessions, and old long replies if their memory is full. */
   onTime(beforeMs: number, nowMs: number): void {
     if (this.byNumber.size === 0 || Math.floor(beforeMs / SWEEP_MS) === Math.floor(nowMs / SWEEP_MS)) return;
     const isFull = this.longBytes >= LONG_REPLY_BYTES_MAX;
@@ -203,7 +204,7 @@ export class Sessions {
     }
   }
 
-  /** Drops all sessions, and refuses every one that was granted up to this time. */
+  /** Drops all sessions, and rejects any session granted up to this time. */
   refuseUpTo(grantedMs: number): void {
     this.byNumber.clear();
     this.lastFound = undefined;
@@ -211,7 +212,7 @@ export class Sessions {
     this.restore(REFUSAL, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
   }
 
-  /** Adds a session from a snapshot. Returns null when there is one with this number, or there are too many. */
+  /** Adds a session from a snapshot. Returns null if the number is already in use or there are too many sessions. */
   restore(session: number, grantedMs: number, lifetimeMs: number, lowest: number): Session | null {
     if (this.byNumber.has(session) || this.byNumber.size >= NODES_FACTOR * SESSIONS_MAX) return null;
     if (session === REFUSAL) this.refusedUpToMs = grantedMs;
@@ -220,7 +221,7 @@ export class Sessions {
     return opened;
   }
 
-  /** Adds a reply from a snapshot. Returns false when its session could not have it. */
+  /** Adds a reply from a snapshot. Returns false if the reply isn't valid for its session. */
   restoreReply(number: number, sequence: number, reply: Uint8Array, keptAtMs: number): boolean {
     const session = this.byNumber.get(number);
     if (session === undefined || session.count >= NODE_SESSION_WINDOW) return false;
@@ -239,7 +240,7 @@ export class Sessions {
   }
 
   /**
-   * Sets `current` to the session of the fields, which it creates if necessary. Returns an error when there is none.
+   * Sets `current` to the session named in `fields`, creating it if necessary. Returns an error if that isn't possible.
    */
   private open(timestampMs: number): KvError | null {
     const { session, grantedMs, lifetimeMs, sequence, lowestUnanswered, endMs } = this.fields;
@@ -248,7 +249,7 @@ export class Sessions {
     if (this.lastFound?.session !== session) this.lastFound = this.byNumber.get(session);
     const known = this.lastFound;
     if (known !== undefined) {
-      // Two clients drew the same number: the second one needs another session.
+      // Two clients picked the same random number, so the second client needs a new session.
       if (known.grantedMs !== grantedMs || known.lifetimeMs !== lifetimeMs) return KvError.sessionExpired;
       this.current = known;
       return null;
@@ -305,7 +306,7 @@ export class Sessions {
   }
 }
 
-/** The most replies kept for one session in one shard. */
+/** Maximum number of replies kept per session and shard. */
 export const SESSION_WINDOW = 1024;
 /** The same for a node's session, which serves all its connections. */
 export const NODE_SESSION_WINDOW = 16_384;
@@ -321,30 +322,30 @@ const LONG_SPARE_BYTES_PER_PLACE = 128;
 const PLACES_MIN = 4;
 /** Kept instead of a pop's reply when the pop was undone. */
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
-/** Kept instead of a long reply for which there is no room. */
+/** Kept instead of a long reply that exceeds the memory limit. */
 const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 
 /**
- * The replies to a session's writes that a shard keeps, in ascending order of their sequences, from the lowest that
- * the client still waits for. They are in parallel arrays, and each reply has a slot of fixed size, so that keeping
- * one allocates nothing. Long replies are appended to one buffer. Writes nearly always arrive in the order of their sequences.
+ * The replies that a shard keeps for one session, sorted by sequence number, starting at the lowest one that the client
+ * is still waiting for. They are stored in parallel arrays with a fixed-size slot per reply, so keeping a reply
+ * allocates nothing. Long replies are appended to a single buffer. Writes nearly always arrive in sequence order.
  *
- * Invariants: at most `NODE_SESSION_WINDOW` replies; none below `lowest`; `lowest` never goes back.
+ * Invariants: there are at most `NODE_SESSION_WINDOW` replies, none is below `lowest`, and `lowest` never decreases.
  */
 class Session implements SessionGrant {
-  /** The client has the answers to writes with a lower sequence: these are never applied again. */
+  /** The client has received the replies to all writes with a lower sequence number. They are never applied again. */
   lowest = 0;
   /** Sum of the digests of the session's fields and of its replies, in two lanes. */
   sumA = 0;
   sumB = 0;
-  /** Number of replies: those of `sequences[first, first + count)`. */
+  /** Number of replies. Their sequence numbers are `sequences[first, first + count)`. */
   count = 0;
   /** Bytes of the long replies. They are in `long[0, longEnd)`, with gaps. */
   longBytes = 0;
   private long: Uint8Array = EMPTY_BYTES;
   private longEnd = 0;
   private first = 0;
-  /** The digest's lanes after `session` and `grantedMs`, with which all of this session's digests begin. */
+  /** The digest's lanes after hashing `session` and `grantedMs`. All of this session's digests start from here. */
   private prefixA = 0;
   private prefixB = 0;
   private sequences = new Float64Array(PLACES_MIN);
@@ -396,7 +397,7 @@ class Session implements SessionGrant {
       this.moveLong(0);
   }
 
-  /** Slot of the reply to this sequence; -1: none. */
+  /** Returns the slot of the reply with this sequence number, or -1. */
   find(sequence: number): number {
     const at = this.firstFrom(sequence);
     return at < this.first + this.count && this.sequences[at] === sequence ? at : -1;
@@ -420,7 +421,7 @@ class Session implements SessionGrant {
       (this.isLong(place) ? readU32(this.places, at + 5) : (this.places[at] as number))
     );
   }
-  /** For a long reply. */
+  /** Only valid for a long reply. */
   keptAtMs(place: number): number {
     const at = place * PLACE_BYTES + 9;
     return readU32(this.places, at) * TWO_32 + readU32(this.places, at + 4);
@@ -579,7 +580,7 @@ class Session implements SessionGrant {
 //   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
 //                  or u8 1 (unsettled pop) | u64 session | u64 sequence | u64 heardAt | value undo)…
 //
-// All sessions are copied when the snapshot begins, since they go on changing.
+// All sessions are copied when the snapshot starts, because they keep changing.
 
 export const CHUNK_SESSIONS = 3;
 export const CHUNK_KEPT = 21;
@@ -642,7 +643,7 @@ function putSession(w: ByteWriter, session: Session): void {
   }
 }
 
-/** Reads one session at the reader's position; returns false when this shard could not have it. */
+/** Reads one session at the reader's position. Returns false if the session isn't valid for this shard. */
 export function readSession(reader: ByteReader, into: Sessions): boolean {
   const session = into.restore(reader.u64(), reader.u64(), reader.u32(), reader.u64());
   if (session === null) return false;
@@ -655,7 +656,7 @@ export function readSession(reader: ByteReader, into: Sessions): boolean {
   return true;
 }
 
-/** As `readSession`, for one record of a chunk of the kind `CHUNK_KEPT`. */
+/** Like `readSession`, for one record of a `CHUNK_KEPT` chunk. */
 export function readKept(reader: ByteReader, into: Sessions): boolean {
   const kind = reader.u8();
   const session = reader.u64();

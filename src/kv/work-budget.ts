@@ -39,7 +39,10 @@ export class BudgetExceededError extends Error {
 export class WorkBudget {
   /** Negative once the budget is exceeded. */
   stepsLeft = 0;
-  /** The current slice ends when `stepsLeft` drops below this. Negative only if `stepsLeft` was when the slice began. */
+  /**
+   * The current slice ends when `stepsLeft` drops below this. Negative only if `stepsLeft` was negative when the slice
+   * began.
+   */
   sliceEnd = 0;
   memoryBytesLeft = 0;
   /** The part of the slice that reaches beyond the end of the budget. */
@@ -138,7 +141,7 @@ export class WorkBudget {
 /** Enough for a script or a transaction of about a hundred commands. */
 const FREE_STEPS = 50_000;
 const DEBT_STEPS_MAX = 3 * REQUEST_STEPS_MAX;
-/** Faster than any CPU works, so a client that waits for its replies never runs into the limit. */
+/** Faster than any CPU, so a client that waits for its replies never hits the limit. */
 const PAID_STEPS_PER_MS = 500_000;
 
 export const WORK_LIMITS = {
@@ -178,15 +181,15 @@ export class WorkDebt {
 
 /** Starting a command inside a transaction or a script. */
 export const NESTED_COMMAND_STEPS = 50;
-/** Decoding one argument of a command, and looking at it. */
+/** Decoding and inspecting one command argument. */
 export const ARGUMENT_STEPS = 4;
 /** Throwing and catching the error of a command inside a transaction or a script. */
 export const REJECTION_STEPS = 400;
-/** Replacing a table by an empty one. */
+/** Replacing a table with an empty one. */
 export const CLEAR_STEPS = 2000;
-/** Keeping the old table for an undo, so that the new one needs fresh memory. */
+/** Keeping the old table for a rollback, which means that the new table needs fresh memory. */
 export const DETACH_STEPS = 5000;
-/** Updating one rule by key prefix for a database that is emptied or swapped. */
+/** Updating one key prefix rule when a database is flushed or swapped. */
 export const RULE_STEPS = 30;
 /** Starting a scan, which sorts a page of the index. */
 export const SCAN_START_STEPS = 1000;
@@ -230,17 +233,22 @@ export function stepsForRemoval(item: StoredItem): number {
 
 /**
  * Charges for edits of large values, such as APPEND and SETBIT. An edit normally costs only the bytes that it writes,
- * because the table hashes the value later. But the table defers only so many bytes: an entry that alternates between more
- * than that has whole values hashed again and again.
+ * because the table hashes the value later. But the table defers hashing for a limited number of bytes. If an entry
+ * alternates between values that exceed that limit, whole values are hashed repeatedly.
  */
 export class EditCosts {
   private versionBeforeEntry = 0;
   /** Bytes of the large values that this entry has written or edited. */
   private changedBytes = 0;
-  /** The item that was edited last, after the edit. Hashes alone won't do: SCAN shows them, so clients can find collisions. */
+  /**
+   * Hash and new version of the last edited item. The hash alone isn't enough, because SCAN exposes hashes and clients
+   * could find collisions.
+   */
   private lastEditedHash = -1;
   private lastEditedVersion = 0;
-  /** Hashes of the keys that this entry has edited. Their versions don't tell, since a rollback restores those. */
+  /**
+   * Hashes of the keys that this entry has edited. Versions can't be used for this, because a rollback restores them.
+   */
   private readonly editedHashes = new Set<number>();
 
   beginEntry(lastVersion: number): void {

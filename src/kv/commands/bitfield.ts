@@ -1,6 +1,6 @@
 /**
- * BITFIELD: reads, sets and increments integers of any number of bits at any place in a value. The command reads the value as
- * if zeros followed it, and makes it long enough for all its writes.
+ * BITFIELD: reads, sets and increments integers of any bit width at any offset in a value. The command treats the value
+ * as zero-padded, and extends it to fit all writes.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import {
@@ -27,7 +27,7 @@ const ACTIONS_MAX = 10_000;
 const ACTION_STEPS = 150;
 const FIRST_ACTION_AT = 2;
 const KINDS = ['get', 'set', 'incrby'] as const;
-/** What happens to a number that doesn't fit: its highest bits are lost, it stays at the limit, or nothing is written. */
+/** What happens when a number doesn't fit: it wraps around, it saturates at the limit, or nothing is written. */
 const OVERFLOWS = ['wrap', 'sat', 'fail'] as const;
 const HASH = 35;
 const LOWER_I = 105;
@@ -37,9 +37,9 @@ const BAD_TYPE =
 
 /** The action that `readAction` read last. */
 const action = { kind: 'get', overflow: 'wrap', isSigned: false, bits: 0, offset: 0, amount: 0n };
-/** What `checkActions` found: the bytes of the value that the actions touch and that they write, as half-open ranges. */
+/** Set by `checkActions`: the half-open byte ranges that the actions access and that they write. */
 const span = { count: 0, from: 0, to: 0, writtenFrom: 0, writtenTo: 0 };
-/** Holds the touched bytes if they are few. */
+/** Reusable buffer for the accessed bytes, if they fit. */
 const keptPart = new Uint8Array(1024);
 
 /** Reads the next action from argument `at` on. Returns the argument after it, or -1 if there is no action left. */
@@ -93,7 +93,7 @@ function growthOfBitfield(growth: Growth, args: Arguments): void {
   if (span.writtenTo > 0) growth.extend(1, span.writtenTo, BAD_BIT_OFFSET);
 }
 
-/** Writes change a copy of the part that the actions touch, and then that part is stored. */
+/** Writes modify a copy of the accessed byte range, which is then stored. */
 function runBitfield(c: CommandContext): void {
   c.state.work.charge(Math.min(Math.ceil(c.args.count / 4), ACTIONS_MAX) * ACTION_STEPS);
   checkActions(c.args);
@@ -141,24 +141,26 @@ function runActions({ args, out }: CommandContext, part: Uint8Array, from: numbe
   return writes;
 }
 
-/** A negative number for a field without a sign counts as one above 2^63, as in Redis. */
+/** As in Redis, a negative number for an unsigned field is treated as a number above 2^63. */
 function amountToSet(): bigint {
   return action.isSigned ? action.amount : BigInt.asUintN(64, action.amount);
 }
 
-/** The number itself if the field of the action can hold it. Else the nearest one that it can hold, or the lowest bits. */
+/**
+ * Returns the number if it fits the action's field. Otherwise returns the nearest number that fits, or the lowest bits.
+ */
 function fit(number: bigint, saturates: boolean): bigint {
   const { kind, isSigned, bits } = action;
   if (!saturates) return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
   const lowest = isSigned ? -(1n << BigInt(bits - 1)) : 0n;
   const highest = (1n << BigInt(isSigned ? bits - 1 : bits)) - 1n;
-  // Redis subtracts 64-bit numbers here, so to it the lowest of them are too high for a smaller field.
+  // Redis uses 64-bit subtraction here, which overflows and treats the most negative numbers as too large.
   if (kind === 'set' && isSigned && bits < 64 && highest - number > INT64_MAX) return highest;
   if (number < lowest) return lowest;
   return number > highest ? highest : number;
 }
 
-/** The field of the action in `part[0, length)`, which is followed by zeros. */
+/** Reads the action's field from `part[0, length)`, which is treated as zero-padded. */
 function readField(part: Uint8Array, length: number): bigint {
   const { isSigned, bits, offset } = action;
   const lastByte = Math.floor((offset + bits - 1) / 8);
@@ -170,7 +172,7 @@ function readField(part: Uint8Array, length: number): bigint {
   return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
 }
 
-/** Writes the field of the action from its lowest bit to its highest. */
+/** Writes the action's field, from its lowest bit to its highest. */
 function writeField(part: Uint8Array, number: bigint): void {
   const { bits, offset } = action;
   const unsigned = BigInt.asUintN(64, number);

@@ -1,6 +1,6 @@
 /**
- * Commands on the bits of a value; BITFIELD is in bitfield.ts. Bit 0 is the highest bit of the first byte. An absent key counts
- * as an empty value, and every value is followed by zeros.
+ * Bitmap commands, except BITFIELD (see bitfield.ts). Bit 0 is the highest bit of the first byte. A missing key counts
+ * as an empty value, and every value is treated as zero-padded.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import {
@@ -21,11 +21,11 @@ import { key, keysFrom, type CommandDefinition, type Growth } from './command.js
 import { toOffset } from './strings.js';
 
 const NOT_FOUND = -1;
-/** Redis has no value of more than 512 MB. */
+/** Redis limits values to 512 MB. */
 const BIT_OFFSETS = 2 ** 32;
 export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range';
 
-/** @throws ArgumentError unless `offset` is that of a bit in a value of at most `bytesMax`. */
+/** @throws ArgumentError unless the bit `offset` is within a value of `bytesMax` bytes. */
 export function checkBitOffset(offset: number, bytesMax = BIT_OFFSETS / 8): number {
   return offset >= 0 && offset < 8 * bytesMax ? offset : reject(BAD_BIT_OFFSET);
 }
@@ -36,7 +36,7 @@ function offsetOf(args: Arguments, bytesMax?: number): number {
   return checkBitOffset(parseInteger(args.bytes, args.start(2), args.end(2)), bytesMax);
 }
 
-/** The byte with this bit, in the value that was looked up; -1 past its end. */
+/** Returns the byte that contains this bit in the last value looked up, or -1 if the bit is past the end. */
 function byteWithBit(c: CommandContext, exists: boolean, offset: number): number {
   const { valueBytes, valueStart } = c.state.found;
   return exists && offset >>> 3 < c.foundLength ? (valueBytes[valueStart + (offset >>> 3)] as number) : -1;
@@ -50,7 +50,7 @@ function runGetbit(c: CommandContext): void {
 const changedByte = new Uint8Array(1);
 const BAD_BIT = 'ERR bit is not an integer or out of range';
 
-/** A bit past the end makes the value longer. Nothing changes if the bit has that value already. */
+/** Setting a bit past the end extends the value. Nothing changes if the bit already has that value. */
 function runSetbit(c: CommandContext): void {
   const offset = offsetOf(c.args, c.grownBytesMax);
   const bit = integerAt(c.args, 3, BAD_BIT);
@@ -72,10 +72,10 @@ function isInBits(args: Arguments, at: number): boolean {
   return isWord(args, at, 'bit') || reject(SYNTAX_ERROR);
 }
 
-/** The range that `chargeRange` computed last: offsets of bits, both inclusive. Empty if `from` is above `to`. */
+/** The range last computed by `chargeRange`, as inclusive bit offsets. Empty if `from` is greater than `to`. */
 const range = { from: 0, to: 0 };
 
-/** Fits a range to the value that was found, and charges for reading it. Returns false if it is empty. */
+/** Clamps a range to the value that was found, and charges for reading it. Returns false if the range is empty. */
 function chargeRange(
   c: CommandContext,
   first: number | bigint,
@@ -123,7 +123,7 @@ function runBitpos(c: CommandContext): void {
 export function countBits(bytes: Uint8Array, start: number, from: number, to: number): number {
   const firstByte = start + Math.floor(from / 8);
   const lastByte = start + Math.floor(to / 8);
-  // The bits of the first and the last byte that are not in the range are counted, and taken away again.
+  // The loops count whole bytes, so subtract the bits of the first and last byte that are outside the range.
   let count = -bitsOf((bytes[firstByte] as number) & ~(0xff >>> (from & 7)));
   count -= bitsOf((bytes[lastByte] as number) & (0x7f >>> (to & 7)));
   let at = firstByte;
@@ -146,7 +146,7 @@ function bitsOf(word: number): number {
   return Math.imul((fours + (fours >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
 }
 
-/** Position of the first bit from `from` to `to`, both inclusive, that is set (or clear); -1 for none. */
+/** Returns the position of the first set (or clear) bit between `from` and `to` inclusive, or -1. */
 function findBit(bytes: Uint8Array, start: number, from: number, to: number, isSet: boolean): number {
   const flip = isSet ? 0 : 0xff;
   const lastByte = Math.floor(to / 8);
@@ -161,7 +161,7 @@ function findBit(bytes: Uint8Array, start: number, from: number, to: number, isS
 
 const OPERATIONS = ['and', 'or', 'xor', 'not'] as const;
 const TARGET_AT = 2;
-/** The sources may have this many bytes in total. */
+/** Maximum total size of the source values. */
 const SOURCE_BYTES_MAX = GROWN_VALUE_BYTES_MAX;
 /** A value is combined in pieces of this size, and the command can pause between them. */
 const PIECE_BYTES = 512 * 1024;
@@ -187,7 +187,7 @@ function* runBitop(c: CommandContext): Pausable<void> {
   const value = c.scratch(length);
   c.state.work.spend(0, length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
-    // Only a large value has several pieces, and it has a buffer of its own, which stays valid during a pause.
+    // Only a large value has several pieces, and it has its own buffer, which stays valid during a pause.
     const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
     const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
     let at = 0;

@@ -1,4 +1,4 @@
-/** What the commands on lists, hashes, sets and sorted sets share: parts of definitions, arguments, replies and scans. */
+/** Helpers shared by the list, hash, set and sorted set commands: partial definitions, arguments, replies and scans. */
 import { copyBytes, equalBytes, Glob, MATCH_STEPS_MAX } from '../../base/index.js';
 import {
   int64At,
@@ -36,7 +36,7 @@ import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
 
 export const READS = { flags: ['readonly'], keys: [key(1, 'RO access')], returnsValues: true } as const;
 export const READS_FAST = { ...READS, flags: ['readonly', 'fast'] } as const;
-/** Its reply has nothing of the value. */
+/** For commands whose reply contains no part of the value. */
 export const INSPECTS = { flags: ['readonly', 'fast'], keys: [key(1, 'RO')] } as const;
 export const ADDS = { flags: ['write', 'denyoom', 'fast'], keys: [key(1, 'RW insert')] } as const;
 export const REMOVES = {
@@ -54,7 +54,7 @@ export const POPS = {
 export const UNORDERED = ['nondeterministic_output_order'];
 export const RANDOM = ['nondeterministic_output'];
 
-/** The most that a record has besides the arguments that it is made of. */
+/** Maximum overhead of a record, on top of the arguments that it stores. */
 const RECORD_HEAD_BYTES = 13;
 
 /** The growth of a command whose arguments from `firstAt` on are new elements of `step` arguments each. */
@@ -87,13 +87,13 @@ const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 const HEXADECIMAL = /^[+-]?0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const FLOAT_STEPS = 40;
 
-/** An integer that is at least `min`. Anything else gets `errorText`. */
+/** Parses an integer that is at least `min`. Anything else is rejected with `errorText`. */
 export function integerFrom(args: Arguments, at: number, min: number, errorText: string): number {
   const number = integerAt(args, at, errorText);
   return number >= min ? number : reject(errorText);
 }
 
-/** The number that C's `strtod` reads from the whole text; NaN if there is none. It may overflow to infinity, or underflow to 0. */
+/** Parses the whole text like C's `strtod`, or returns NaN. The result may overflow to infinity or underflow to 0. */
 export function parseFloatText(text: string): number {
   if (DECIMAL.test(text)) return Number(text);
   const sign = text.startsWith('-') ? -1 : 1;
@@ -111,12 +111,14 @@ export function parseFloatText(text: string): number {
   return sign * value;
 }
 
-/** The text of a number in argument `at`; one that is no number if it is too long. */
+/** Returns argument `at` as text for number parsing. If the argument is too long, returns text that doesn't parse. */
 export function floatTextOf(args: Arguments, at: number): string {
   return lengthOf(args, at) > FLOAT_TEXT_BYTES_MAX ? '?' : textOf(args, at, FLOAT_TEXT_BYTES_MAX);
 }
 
-/** A double that is neither NaN nor out of range. It may be infinite. With `c`, it charges for the work. */
+/**
+ * Parses a double, rejecting NaN and out-of-range values. Infinity is allowed. Charges for the work if `c` is given.
+ */
 export function floatAt(
   args: Arguments,
   at: number,
@@ -144,7 +146,10 @@ export function timeoutMsAt(args: Arguments, at: number): number {
   return Math.max(0, Math.ceil(timeoutMs));
 }
 
-/** The arguments of LMPOP and its relatives: `numkeys key… end [COUNT count]`. The keys are in `[firstAt, endAt)`. */
+/**
+ * Parses the arguments of LMPOP and similar commands: `numkeys key… end [COUNT count]`. The keys are in `[firstAt,
+ * endAt)`.
+ */
 export function multiPopOf(
   args: Arguments,
   numkeysAt: number,
@@ -158,7 +163,9 @@ export function multiPopOf(
   return { firstAt: numkeysAt + 1, endAt, isFirstEnd: end === ends[0], count };
 }
 
-/** `waitOf` for a command whose last argument is the timeout, and whose keys are the first `keyCount` or all others. */
+/**
+ * `waitOf` for a command whose last argument is the timeout. The keys are the arguments before it, up to `keyCount`.
+ */
 export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): (args: Arguments) => Wait {
   return (args) => {
     const timeoutMs = timeoutMsAt(args, args.count - 1);
@@ -204,9 +211,9 @@ export function* openFirst<C extends Collection>(
   return null;
 }
 
-// Replies. A command writes its reply before it removes anything, so one that is too large loses nothing.
+// Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
 
-/** The client's node encodes a reply in one turn, so the number of its elements is limited as well as its size. */
+/** The client's node encodes a reply in one event loop turn, so the element count is limited as well as the size. */
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
  * gRPC and HTTP can't put elements back, so the reply to a pop must fit into a gRPC message of the default size, where each
@@ -226,7 +233,7 @@ export function putElement(c: CommandContext, bytes: Uint8Array, start: number, 
 }
 
 /**
- * Returns `count`, after checking that a reply can have so many elements.
+ * Returns `count`, after checking it against the limit on reply elements.
  * @throws REPLY_TOO_LARGE
  */
 export function replyCount(count: number): number {
@@ -238,7 +245,7 @@ export function putArgument(c: CommandContext, at: number): void {
   putBytes(c.out, c.args.bytes, c.args.start(at), c.args.end(at));
 }
 
-/** Appends something about the member that `members` shows. */
+/** Appends a result for the current member of `members`. */
 export type PutMember<M extends Members> = (c: CommandContext, members: M) => void;
 
 export function putMember(c: CommandContext, { bytes, memberStart, memberEnd }: Members): void {
@@ -258,7 +265,7 @@ export function* putEach<M extends Members>(
   }
 }
 
-/** Shows the member in argument `at`, and returns its rank, or `ABSENT`. */
+/** Positions `members` on the member in argument `at`. Returns its rank, or `ABSENT`. */
 export function findArgument({ args }: CommandContext, members: Members, at: number): number {
   return members.find(args.bytes, args.start(at), args.end(at));
 }
@@ -271,7 +278,7 @@ const SAMPLE_STEPS = 30;
 export function* sampleRanks(c: CommandContext, size: number, count: number): Pausable<number[]> {
   c.state.work.ensure(SAMPLE_STEPS * count);
   c.state.work.allocate(64 * count);
-  // A shuffle that keeps only the places that it has changed.
+  // A sparse shuffle that stores only the positions that it has changed.
   const moved = new Map<number, number>();
   const ranks: number[] = [];
   for (let i = 0; i < count; i++) {

@@ -1,10 +1,11 @@
 /**
- * What a command gets when it runs: its arguments, the shard's state, and a buffer for its result.
+ * The context in which a command runs: its arguments, the shard's state, and a buffer for its result.
  *
- * A shard has two contexts, which are reused for all commands. The one for writes has no `local`, and `state` shows only
- * what is replicated. So nothing that can change the shard, or is kept in a session, can depend on the replica.
+ * A shard has two contexts, one for reads and one for writes, and reuses them for all commands. The write context has
+ * no `local`, and `state` exposes only replicated data. So nothing that changes the shard or is stored in a session can
+ * depend on the replica.
  *
- * The methods throw only before they change anything. The caller of the command turns that into an error result.
+ * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
 import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
@@ -36,9 +37,9 @@ const SCRATCH_KEPT_MAX = 16 * 1024;
 const SHORT_ARGUMENTS_MAX = 17;
 const SHORT_BYTES_MAX = 1024 * 1024;
 
-/** A command may open this many collections without being charged for their memory, … */
+/** A command may open this many collections without being charged for their memory. */
 const FREE_COLLECTIONS = 4;
-/** … which is about this much for each, besides its packed bytes. */
+/** Approximate memory of an open collection, not counting its packed bytes. */
 const COLLECTION_BYTES = 1024;
 /** New trees may exceed a shard's limit by this much, so that a small shard has time to evict. */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
@@ -60,24 +61,27 @@ export function invalidExpireText(name: string): string {
 export const NO_EXPIRY = -1;
 export const KEEP_EXPIRY = -2;
 
-/** The command has a key of another shard. */
+/** The command uses a key that belongs to another shard. */
 export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
-  /** `hint` has the key. Null if a hand-over is in the way: the whole request then fails, and can be sent again. */
+  /**
+   * `hint` contains the key. It is null if a hand-over blocks the command. The whole request then fails and can be
+   * retried.
+   */
   constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
   }
 }
 
-/** What differs between replicas. Only reads may use it: their results go to one client and nowhere else. */
+/** State that differs between replicas. Only reads may use it, because their results only go to one client. */
 export interface LocalState {
   readonly state: ShardState;
   /** See `Kv.aheadOfWallMs`. */
   readonly aheadOfWallMs: number;
 }
 
-/** Takes the place of the check for locks, in a part of a transaction across shards. Its methods may throw as `checkKey` does. */
+/** Replaces the lock check while a part of a cross-shard transaction runs. Its methods may throw, like `checkKey`. */
 export interface KeyGuard {
   /** The key is in the selected database. */
   onKey(bytes: Uint8Array, start: number, end: number): void;
@@ -114,11 +118,11 @@ export class CommandContext implements CollectionHost {
   scriptKey: Uint8Array = EMPTY_BYTES;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
-  /** Whatever else a command has to pass to those functions. */
+  /** Any other data that a command needs to pass to those functions. */
   options = 0;
   /** Where the result of the running command begins in `out`. */
   resultAt = 0;
-  /** The elements, fields, values and scores in that result so far. */
+  /** Number of elements, fields, values and scores in that result so far. */
   replyElements = 0;
   /** The running command has `putBack`. */
   isPop = false;
@@ -126,13 +130,13 @@ export class CommandContext implements CollectionHost {
   needsNoMemory = false;
 
   readonly usedKeys = new UsedKeys();
-  /** Set while a part of a transaction across shards runs. */
+  /** Set while a part of a cross-shard transaction runs. */
   guard: KeyGuard | null = null;
   /** See `setIgnoresLimits`. */
   ignoresLimits = false;
-  /** The changes of the shard since the part's first run, which must not affect its random numbers. */
+  /** Number of changes to the shard since the part first ran. They must not affect the part's random numbers. */
   versionsSinceSeed = 0;
-  /** Frees what a paused request holds, if it will never continue. */
+  /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
   private prng: Prng | null = null;
   private readonly opened: Collection[] = [];
@@ -162,7 +166,7 @@ export class CommandContext implements CollectionHost {
     else this.aheadOfWallMs = this.local.aheadOfWallMs;
   }
 
-  /** The request has paused, and will never continue. */
+  /** Called when a paused request will never be resumed. */
   abandonPart(): void {
     this.onAbandoned?.();
     this.guard = null;
@@ -182,7 +186,7 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * As `find`, for a command on strings.
+   * Like `find`, for string commands.
    * @throws WRONG_TYPE
    */
   findString(keyAt: number): boolean {
@@ -191,7 +195,7 @@ export class CommandContext implements CollectionHost {
     return true;
   }
 
-  /** As `find`, for the key `bytes[start, end)`. */
+  /** Like `find`, for the key `bytes[start, end)`. */
   findKey(bytes: Uint8Array, start: number, end: number, isSampled = true): boolean {
     this.checkKey(bytes, start, end);
     this.keyBytes = bytes;
@@ -215,8 +219,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Checks a key's length, and its slot in the selected database. A sender with an old shard map would otherwise read nothing, or write where no client
-   * looks.
+   * Checks a key's length, and that this shard owns its slot in the selected database. Otherwise a sender with a stale
+   * shard map would read nothing, or write to a shard where no client can find the key.
    * @throws WrongShardError, ArgumentError, LockConflict
    */
   checkKey(bytes: Uint8Array, start: number, end: number): void {
@@ -229,7 +233,7 @@ export class CommandContext implements CollectionHost {
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
-    // A committed part can't be sent again. To its first run, this key was simply another shard's.
+    // A committed part can't be retried. When it first ran, this key simply belonged to another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
@@ -242,7 +246,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For a command on all keys of the shard. While it is sealed, some of them may have another owner already.
+   * For commands that affect all of the shard's keys. While the shard is sealed, some keys may already have a new
+   * owner.
    * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
@@ -252,7 +257,7 @@ export class CommandContext implements CollectionHost {
     else if (this.state.transactions.locks.blocksWholeShard(!this.isWrite)) throw LOCK_CONFLICT;
   }
 
-  /** Whether the arguments are so few that the command needn't pause. */
+  /** Whether the arguments are small enough for the command to run without pausing. */
   get isShort(): boolean {
     const { args } = this;
     return args.count <= SHORT_ARGUMENTS_MAX && args.end(args.count - 1) - args.start(0) <= SHORT_BYTES_MAX;
@@ -311,7 +316,7 @@ export class CommandContext implements CollectionHost {
     this.state.removeFound(EventKind.deleted);
   }
 
-  // Writes. They go to the key of the last lookup, whose result is `exists`.
+  // Writes. They apply to the key that was last looked up. `exists` is the result of that lookup.
 
   /**
    * Stores the value `bytes[start, end)`. With an expiry in the past it deletes the key instead, and returns false.
@@ -342,15 +347,15 @@ export class CommandContext implements CollectionHost {
     return true;
   }
 
-  /** As `store`, with the value in argument `valueAt`. */
+  /** Like `store`, with the value in argument `valueAt`. */
   storeArgument(exists: boolean, expiryMs: number, valueAt: number): boolean {
     const { args } = this;
     return this.store(exists, expiryMs, args.bytes, args.start(valueAt), args.end(valueAt));
   }
 
   /**
-   * Writes `part[start, end)` over the value at `offset`, and keeps the expiry. An absent value is empty, and a short one is
-   * padded with zeros. In a large value only the part costs time.
+   * Overwrites the value at `offset` with `part[start, end)`, and keeps the expiry. A missing value counts as empty,
+   * and a short value is padded with zeros. For a large value, the cost depends only on the size of the part.
    * @throws PREFIX_FULL, BudgetExceededError
    */
   storePart(exists: boolean, offset: number, part: Uint8Array, start: number, end: number): void {
@@ -371,12 +376,13 @@ export class CommandContext implements CollectionHost {
     return this.keptScratch.fill(0, 0, count);
   }
 
-  // Collections. They stay open until the command ends. Changes that were not saved by then are dropped, which is possible only
-  // for a collection from `create`: a command that changes one from `open` must save it.
+  // Collections. They stay open until the command finishes, and unsaved changes are then discarded. That only works for
+  // a collection from `create`. A command that changes a collection from `open` must save it.
 
   /**
-   * The collection under the key in argument `keyAt`. If the key is absent, it is empty, and `exists` is false.
-   * @throws WRONG_TYPE, and as `find`
+   * Opens the collection at the key in argument `keyAt`. If the key is missing, the collection is empty and `exists` is
+   * false.
+   * @throws WRONG_TYPE, and the same errors as `find`
    */
   open<C extends Collection>(keyAt: number, type: ValueType<C>): C {
     if (this.find(keyAt)) return this.openFound(keyAt, type);
@@ -385,7 +391,7 @@ export class CommandContext implements CollectionHost {
     return (this.lookedUp = collection);
   }
 
-  /** As `open`, after `find` has found the key. With `keyAt` 0 it is a copy without a key, as from `create`. */
+  /** Like `open`, after `find` has found the key. If `keyAt` is 0, returns a copy without a key, like `create`. */
   openFound<C extends Collection>(keyAt: number, type: ValueType<C>): C {
     const { found, work } = this.state;
     if (found.type !== type.code) throw WRONG_TYPE;
@@ -431,7 +437,7 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Replaces the key in argument `keyAt`, whatever its type, by a collection from `create`. It gets no expiry.
+   * Replaces the key in argument `keyAt`, whatever its type, with a collection from `create`. The key gets no expiry.
    * @throws PREFIX_FULL, OUT_OF_MEMORY
    */
   saveAs(collection: Collection, keyAt: number, event: EventName): void {
@@ -482,7 +488,7 @@ export class CommandContext implements CollectionHost {
     this.lookedUp = null;
   }
 
-  /** It is not charged, because it depends on where the command paused. */
+  /** This lookup isn't charged, because it depends on where the command paused. */
   private lookUpAgain(collection: Collection): boolean {
     if (this.lookedUp === collection) return collection.exists;
     const { args } = this;
@@ -493,8 +499,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For growth that the leader has not reserved. It doesn't know when a packed collection turns into trees. And with a cold
-   * tier, it admits writes while memory is full, since they can go to disk. Trees can't.
+   * Checks growth that the leader hasn't reserved. The leader can't predict when a packed collection is converted to
+   * trees. With a cold tier, it also admits writes while memory is full because they can go to disk, but trees can't.
    */
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
@@ -535,7 +541,7 @@ export class CommandContext implements CollectionHost {
 
   // Limits.
 
-  /** For writes that nothing may refuse: a committed part, or elements that are put back. */
+  /** For writes that must never be rejected: a committed part, or elements that are put back. */
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;
     this.ignoresLimits = ignoresLimits;
@@ -548,14 +554,14 @@ export class CommandContext implements CollectionHost {
     if (lengthOf(this.args, valueAt) > this.valueBytesMax) reject(valueTooLongText(this.valueBytesMax));
   }
 
-  /** The longest value that a command may build. A few bytes of arguments can ask for a very long one. */
+  /** The longest value that a command may build. A few bytes of arguments can request a very long value. */
   get grownBytesMax(): number {
     return Math.min(this.valueBytesMax, GROWN_VALUE_BYTES_MAX);
   }
 
   /**
-   * Whether `count` more bytes fit into the shard's budget. A command whose growth depends on other values asks this before
-   * it changes anything: the leader could only estimate it, so a little more is allowed.
+   * Whether `count` more bytes fit into the shard's budget. A command whose growth depends on other values calls this
+   * before it changes anything. The leader could only estimate that growth, so a small excess is allowed.
    */
   hasMemoryFor(count: number): boolean {
     return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
@@ -570,8 +576,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For each round of a long loop: whether to yield now. A write that has begun and can't be rolled back has to finish, and
-   * only the size of its command bounds it.
+   * Whether to yield now. Call it in each iteration of a long loop. A write that has started and can't be rolled back
+   * has to finish, so only the size of its command limits its work.
    * @throws BudgetExceededError
    */
   shouldPause(): boolean {
@@ -584,7 +590,7 @@ export class CommandContext implements CollectionHost {
     return this.state.canRollBack || (this.state.lastVersion === this.versionBefore && !this.isEditing);
   }
 
-  // Time and chance.
+  // Time and randomness.
 
   /** The wall clock as every replica sees it, in milliseconds since the epoch. */
   get wallMs(): number {
@@ -592,8 +598,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Converts a client's expiry to the shard's time. That time never goes back, so it stays ahead for a while after all clocks
-   * jumped forward and were corrected. An absolute expiry is shifted by as much, or the key would expire too early.
+   * Converts a client's expiry to shard time. Shard time never goes backward, so it stays ahead for a while after all
+   * clocks jump forward and are corrected. An absolute expiry is shifted by the same amount, or the key would expire
+   * too early.
    */
   expiryOf(timeMs: number, isAbsolute: boolean): number {
     const expiryMs = timeMs + (isAbsolute ? this.aheadOfWallMs : this.state.timestampMs);

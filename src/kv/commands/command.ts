@@ -1,6 +1,6 @@
 /**
- * The definition of a command, and everything that is derived from it: what COMMAND reports, where its keys are, which
- * rights it needs, and how large it may be (docs/decisions/0086-command-registry.md).
+ * The definition of a command, and everything derived from it: what COMMAND reports, where its keys are, which
+ * permissions it needs, and how large it may be (docs/decisions/0086-command-registry.md).
  */
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
 import { KeyUse, type Act, type Grant, type Permissions } from '../acl/index.js';
@@ -22,7 +22,7 @@ export interface CommandFacts {
   readonly tips?: readonly string[];
   /** For a key with `variable_flags`: its flags for these arguments. ACL checks use them too. */
   readonly keyFlags?: (args: Arguments) => readonly string[];
-  /** Replaces the ACL check of the keys, for a command that touches keys or channels that `keys` doesn't describe. */
+  /** Replaces the ACL key check, for a command that accesses keys or channels that `keys` doesn't describe. */
   readonly checkAccess?: AccessCheck | undefined;
 }
 
@@ -46,19 +46,24 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   /** The command has no Redis name, and only the server's own code calls it. */
   readonly isInternal?: true;
   /**
-   * Declares the most that the command adds to the key in argument `keyAt`; called for each key that it may write. Null if it
-   * adds nothing, and so must run even when memory is full. Default: the size of the key's arguments is added to its value.
+   * Declares an upper bound on what the command adds to the key in argument `keyAt`. Called for each key that it may
+   * write. Null means that the command adds nothing, and so must run even when memory is full. By default, the size of
+   * the key's arguments is added to its value.
    * @throws ArgumentError The command then counts as adding nothing, so `run` must reject the same arguments.
    */
   readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
   /**
-   * The command can be split by shard, or goes to all shards if it has no keys, and its results joined: as the sum of integers,
-   * as OK, or as an array in the order of the keys. Default: one shard has to run it with the values of all keys.
+   * Set if the command can be split by shard (or sent to all shards, if it has no keys). Specifies how the results are
+   * joined: as a sum of integers, as OK, or as an array in key order. By default, one shard runs it with the values of
+   * all keys.
    */
   readonly acrossShards?: Join;
-  /** For a command that may write its last key to another database: that database, or -1 if the arguments name no valid one. */
+  /**
+   * For a command that may write its last key to another database. Returns that database, or -1 if the argument is
+   * invalid.
+   */
   readonly targetDatabaseOf?: (args: Arguments) => number;
-  /** The error for clients of Redis Cluster, or '' if they may send these arguments. */
+  /** The error for Redis Cluster clients, or '' if they may send these arguments. */
   readonly clusterModeError?: (args: Arguments) => string;
   /** The error for a script, or '' if it may call the command with these arguments. */
   readonly scriptError?: (args: Arguments) => string;
@@ -71,22 +76,24 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   /** The command may take a value from its key without freeing its memory. Default: if it has several key specs. */
   readonly movesValues?: true;
   /**
-   * The reply may be the only copy of what the command took, so the command runs only when its session can keep the whole reply.
-   * Default: if its first key has the flags `access` and `delete`.
+   * The reply may be the only copy of the data that the command removed, so the command runs only if its session can
+   * keep the whole reply. Defaults to true if the first key has the flags `access` and `delete`.
    */
   readonly isTaking?: true;
   /**
-   * For a plain pop: the push that undoes it if its reply can't be written to the client. The reply's strings, however they are
-   * nested, must be the key (unless the command always has exactly one) and then the elements, each followed by its score if any.
+   * For a simple pop: the push that undoes it if its reply can't be written to the client. Ignoring nesting, the
+   * reply's strings must be the key (unless the command always has exactly one) and then the elements, each followed by
+   * its score, if any.
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
   /**
-   * For a blocking command: what a Redis client's node waits for before it sends the command; null if these arguments never
-   * wait. LMPOP and ZMPOP have it too, for keys in several shards. `run` must then give nil or a null array, and change nothing, while no key is ready.
+   * For a blocking command: what the Redis client's node waits for before it sends the command, or null if these
+   * arguments never block. LMPOP and ZMPOP also define it, for keys in several shards. While no key is ready, `run`
+   * must return nil or a null array, and change nothing.
    * @throws ArgumentError
    */
   readonly waitOf?: (args: Arguments) => Wait | null;
-  /** `quorate explain` shows who sent it. Default: if its first key has the flag `delete`. */
+  /** If true, `quorate explain` shows who sent the command. Defaults to true if the first key has the flag `delete`. */
   readonly isDeleting?: boolean;
   /**
    * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have been
@@ -99,7 +106,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
 
 /** What a blocking command waits for (waiting.ts). */
 export interface Wait {
-  /** 0 means no limit, and null that the command doesn't block. */
+  /** 0 means no limit. Null means that the command doesn't block. */
   readonly timeoutMs: number | null;
   /** Elements of a list or a sorted set, stream entries after an id, or entries that are new to a consumer group. */
   readonly condition: 'list' | 'zset' | 'stream' | 'group';
@@ -115,7 +122,7 @@ export type Push = 'lpush' | 'rpush' | 'sadd' | 'zadd';
 
 export type Join = 'sum' | 'ok' | 'array';
 
-/** Takes a command's declaration of what it writes (growth.ts). Keys are given as the indexes of their arguments. */
+/** Receives a command's declaration of what it writes (growth.ts). Keys are given as argument indexes. */
 export interface Growth {
   /** The key gets a value of exactly this length. */
   replace(keyAt: number, valueBytes: number): void;
@@ -123,11 +130,11 @@ export interface Growth {
   /** The key's collection gets elements with at most this charge. The limit for the size of one value doesn't apply. */
   addElements(keyAt: number, addedBytes: number): void;
   /**
-   * The value stays as long as it is, or becomes at most `valueBytes` long. With `tooLongError`, the client's node replies
-   * with that error if `valueBytes` exceeds its `limits.valueBytesMax`.
+   * The value keeps its length, or grows to at most `valueBytes`. If `tooLongError` is given, the client's node replies
+   * with that error when `valueBytes` exceeds its `limits.valueBytesMax`.
    */
   extend(keyAt: number, valueBytes: number, tooLongError?: string): void;
-  /** The target gets the source's value. `database` is the target's; default: the command's. */
+  /** The target gets the source's value. `database` is the target's database, and defaults to the command's. */
   copy(sourceAt: number, targetAt: number, isMove: boolean, database?: number): void;
   /** The current length of the key's value; 0 if it is absent or not known. */
   valueLengthOf(keyAt: number): number;
@@ -176,7 +183,7 @@ export function keysFrom(at: number, flags: string, step = 1): KeySpec {
   return { ...key(at, flags, -1), step };
 }
 
-/** As many keys as argument `countAt` says, right after it and `step` arguments apart. */
+/** Argument `countAt` is the number of keys. The keys follow it, `step` arguments apart. */
 export function countedKeys(countAt: number, flags: string, step = 1): KeySpec {
   return { ...key(countAt, flags), step, isCounted: true };
 }
@@ -200,7 +207,7 @@ function usesOf(flags: readonly string[]): number {
   return (flags.includes('access') ? KeyUse.read : 0) | (writes ? KeyUse.write : 0);
 }
 
-// Rights.
+// Permissions.
 
 /** Results of `Command.check`. Any other result is the index of the key or channel that is not allowed. */
 export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3, tooMuchWork: -4 } as const;
@@ -239,20 +246,27 @@ function categoriesOf(flags: readonly string[], others: readonly string[]): stri
 // Sizes. A command is checked, split and encoded in one turn of the event loop, and these limits bound that work. They also
 // apply to `redis.call`, so changing one needs a new cluster version.
 
-/** Arguments of a command on keys or channels, or of a script. */
+/** Maximum number of arguments for a command on keys or channels, or for a script. */
 export const DATA_ARGUMENTS_MAX = 256 * 1024;
-/** The same where each one goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING. */
+/**
+ * The limit where each argument goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING.
+ */
 const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
-/** Arguments of any other command. Each one may cost a search or a long reply, as in CONFIG GET or COMMAND INFO. */
+/**
+ * The limit for all other commands. Each argument may cost a search or a long reply, as in CONFIG GET or COMMAND INFO.
+ */
 const OTHER_ARGUMENTS_MAX = 1024;
-/** Keys or channels of one command, and their total size. Unlike values, they are hashed and matched byte by byte. */
+/**
+ * Maximum number and total size of a command's keys or channels. Unlike values, they are hashed and matched byte by
+ * byte.
+ */
 export const NAMES_MAX = 128 * 1024;
 const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 /** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
 const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
-/** One row of the registry: a data command, a command that a node answers itself, or a container of subcommands. */
+/** One row of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
 export class Command implements Act {
   readonly name: string;
   /** For a subcommand, the two parts of its name. Otherwise both are the name. */
@@ -262,12 +276,12 @@ export class Command implements Act {
   readonly flags: readonly string[];
   readonly categories: readonly string[];
   readonly tips: readonly string[];
-  /** What decides the slot in Redis Cluster: `keys`, and the names of shard channels. */
+  /** The arguments that determine the slot in Redis Cluster: `keys`, and the names of shard channels. */
   readonly keySpecs: readonly KeySpec[];
   readonly keys: readonly KeySpec[];
   /** The index of the key, for a command that always has exactly one; else 0. */
   readonly onlyKeyAt: number;
-  /** A client's command that may have several keys, and can't be divided by shard. */
+  /** True for a client command that may have several keys and can't be split by shard. */
   readonly needsOneShard: boolean;
   readonly subcommands: Command[] = [];
   /** 0 unless it is a data command. */
@@ -301,7 +315,8 @@ export class Command implements Act {
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
     const [first] = this.keys;
     this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
-    // A blocked client waits in each shard of its keys. But a move has a second key, and a group read takes from all streams at once.
+    // A blocked client waits on every shard that has one of its keys. The exceptions are moves, which have a target
+    // key, and group reads, which take from all streams at once.
     const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
     const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
     this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
@@ -323,7 +338,10 @@ export class Command implements Act {
     return this.arity >= 0 ? count === this.arity : count >= -this.arity;
   }
 
-  /** Whether a last list of keys is complete: MSET needs a value for each key. Redis checks this after queuing. */
+  /**
+   * Whether a trailing list of keys is complete. For example, MSET needs a value for each key. Redis checks this after
+   * queuing.
+   */
   hasWholeKeys(count: number): boolean {
     const spec = this.keys[this.keys.length - 1];
     return spec === undefined || spec.last >= 0 || (count + spec.last + 1 - spec.firstAt) % spec.step === 0;
@@ -380,8 +398,8 @@ export class Command implements Act {
   }
 
   /**
-   * The error for more arguments, keys or channels than one turn can handle; else ''. `isTracked`: the client has the keys
-   * that it reads remembered (CLIENT TRACKING).
+   * Returns an error if there are more arguments, keys or channels than one event loop turn can handle, or ''.
+   * `isTracked` means that the client uses CLIENT TRACKING.
    */
   sizeErrorOf(args: Arguments, isTracked = false): string {
     if (args.count <= OTHER_ARGUMENTS_MAX && args.end(args.count - 1) - args.start(0) <= LOOKUP_BYTES_MAX)

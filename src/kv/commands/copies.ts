@@ -1,7 +1,8 @@
 /**
- * The internal commands with which backups, imports and followers move values of any size, collections in their portable form
- * (docs/decisions/0108-copies-of-collections.md). A collection of several pieces is built under a staging key, which expires,
- * and gets its own key with the last piece. Each piece names the version that the one before it has left.
+ * Internal commands that backups, imports and followers use to copy values of any size. Collections are copied in their
+ * portable form (docs/decisions/0108-copies-of-collections.md). A collection of several pieces is built under an
+ * expiring staging key, and moves to its real key with the last piece. Each piece includes the version that the
+ * previous piece returned.
  */
 import {
   bytesOfElement,
@@ -34,7 +35,7 @@ const LOAD_PIECE = { id: 442, isWrite: true };
 /** A staging key that a killed writer leaves behind expires after this time. */
 const STAGING_TTL_MS = 600_000;
 const LoadFlag = { isTtl: 1, ifAbsent: 2 } as const;
-/** Making an element, and each of its strings, besides what the collection charges. */
+/** Cost of creating an element and each of its strings, on top of what the collection charges. */
 const ELEMENT_STEPS = 40;
 const STRING_STEPS = 15;
 
@@ -47,17 +48,17 @@ export function stepsForElement(element: Element): number {
 export interface RangeOptions {
   readonly rangeOffset: number;
   readonly rangeLength: number;
-  /** For a collection, the range is of the piece that begins with this element. */
+  /** For a collection, the range applies to the piece that starts at this element. */
   readonly elementIndex: number;
   /** The version to read, if the replica has kept it; 0: the current one. */
   readonly keptVersion: number;
-  /** The replica is to keep the current version, if it has more pieces. */
+  /** Makes the replica keep the current version if there are more pieces to read. */
   readonly keepsVersion: boolean;
 }
 
 /**
- * The result is nil, or `array(5) [int version, int length of the string or piece, int length of the collection or -1, int index
- * of the next piece or 0, bytes]`. Without the wanted version, the bytes are those of the current one.
+ * The result is nil, or `array(5) [int version, int length of the string or piece, int length of the collection or -1,
+ * int index of the next piece or 0, bytes]`. If the requested version is gone, the bytes come from the current version.
  */
 export function encodeReadRange(w: ByteWriter, key: Uint8Array, options: RangeOptions): void {
   const { rangeOffset, rangeLength, elementIndex, keptVersion, keepsVersion } = options;
@@ -103,7 +104,7 @@ function runReadRange(c: CommandContext): void {
 
 export interface Staging {
   readonly key: Uint8Array;
-  /** The result of the piece before; 0 for the first. */
+  /** The result of the previous piece, or 0 for the first piece. */
   readonly version: number;
 }
 
@@ -116,7 +117,7 @@ export function encodeStagePiece(w: ByteWriter, { key, version }: Staging, piece
 }
 
 export interface LoadOptions {
-  /** The time at which the key expires, or with `isTtl` its time to live; 0: never. */
+  /** The key's expiry time, or its TTL if `isTtl` is set. 0 means no expiry. */
   readonly expiryMs: number;
   readonly isTtl: boolean;
   readonly ifAbsent: boolean;
@@ -124,7 +125,7 @@ export interface LoadOptions {
   readonly staging: Staging | null;
 }
 
-/** Encodes the last piece. The result is 1, 0 if the key exists and is to stay, or `STAGING_LOST`. */
+/** Encodes the last piece. The result is 1, 0 if the key exists and `ifAbsent` is set, or `STAGING_LOST`. */
 export function encodeLoadPiece(
   w: ByteWriter,
   key: Uint8Array,
@@ -153,7 +154,7 @@ export function addElement({ work }: CommandContext, collection: Collection, ele
   return collection.addElement(element);
 }
 
-/** Gives such a collection the key in argument 1. With an expiry in the past it deletes the key instead. */
+/** Stores such a collection under the key in argument 1. If the expiry is in the past, deletes the key instead. */
 export function publish(c: CommandContext, collection: Collection, expiryMs: number): void {
   if (expiryMs < 0 || expiryMs > c.state.timestampMs) {
     collection.expiryMs = Math.max(0, expiryMs);
@@ -161,7 +162,10 @@ export function publish(c: CommandContext, collection: Collection, expiryMs: num
   } else if (c.find(1)) c.deleteFound();
 }
 
-/** What was staged under the key in argument `stagingAt`, with the piece in argument 2 added. Null if the staging key is lost. */
+/**
+ * Returns the collection staged under the key in argument `stagingAt`, with the piece in argument 2 added. Null if the
+ * staging key was lost.
+ */
 function* withPiece(c: CommandContext, stagingAt: number, version: number): Pausable<Collection | null> {
   const { args, state } = c;
   const piece = args.bytes.subarray(args.start(2), args.end(2));
@@ -197,7 +201,7 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   const collection = yield* withPiece(c, 5, version);
   if (collection === null) return putInt(out, STAGING_LOST);
   const isKept = (flags & LoadFlag.ifAbsent) !== 0 && c.find(1);
-  // The staging key goes first, or the collection would count twice. A full prefix thus also ends the copy.
+  // Delete the staging key first, or the collection would count twice. As a result, a full prefix also aborts the copy.
   if (version !== 0 && c.find(5)) {
     if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw OUT_OF_MEMORY;
     c.deleteFound();
@@ -206,7 +210,7 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   putInt(out, isKept ? 0 : 1);
 }
 
-/** About what a collection needs that takes this many bytes in a copy. It may need more, so `saveAs` checks the memory again. */
+/** Estimates a collection's charge from its size in a copy. It may need more, so `saveAs` checks the memory again. */
 export function estimateCharge(type: string | undefined, copyBytes: number): number {
   return 2 * copyBytes + (type === 'stream' ? EMPTY_STREAM_BYTES : 0);
 }

@@ -1,9 +1,10 @@
 /**
- * Exact addition of decimal numbers in text form, for INCRBYFLOAT. With binary floating point 0.1 + 0.2 is not 0.3,
- * and how the sum is printed depends on the JavaScript engine; replicas must agree on every digit.
+ * Exact addition of decimal numbers in text form, for INCRBYFLOAT. In binary floating point, 0.1 + 0.2 isn't 0.3, and
+ * how the sum is printed depends on the JavaScript engine. Replicas must agree on every digit.
  *
- * Accepted: `[+-]digits[.digits][e[+-]digits]` with at least one digit before the `e`, and the names of infinity
- * (which is never a sum). A sum is rounded, half to even, to 17 significant digits and to 17 digits after the point.
+ * The accepted syntax is `[+-]digits[.digits][e[+-]digits]` with at least one digit before the `e`, or a name for
+ * infinity (which is never a valid sum). A sum is rounded, half to even, to 17 significant digits and 17 decimal
+ * places.
  */
 const ZERO = 0x30;
 const POINT = 0x2e;
@@ -23,7 +24,7 @@ const INTEGER_DIGITS_MAX = 309;
  * digits.
  */
 export const SUM_TEXT_BYTES_MAX = 1 + INTEGER_DIGITS_MAX;
-/** Digits this far behind the point never affect a sum. */
+/** Digits this far after the decimal point never affect a sum. */
 const FRACTION_DIGITS_SEEN = 340;
 const EXPONENT_MAX = 99_999;
 

@@ -1,9 +1,10 @@
 /**
- * DUMP and RESTORE. Their payload has the form of Redis 7.0's RDB files, version 10:
+ * DUMP and RESTORE. Their payload uses Redis 7.0's RDB format, version 10:
  *
  *   u8 type | value | u16 version | u64 CRC-64 of everything before it
  *
- * The footer's numbers are little-endian. base/rdb has the forms of values. RESTORE also reads those of later versions.
+ * The numbers in the footer are little-endian. The value encodings are in base/rdb. RESTORE also reads the encodings of
+ * later versions.
  */
 import {
   ByteReader,
@@ -76,7 +77,7 @@ const CHECKSUM_PIECE_BYTES = 128 * 1024;
 const EXPANDED_BYTES_PER_STEP = 4;
 /** One step of a value's layout. */
 const LAYOUT_STEPS = 30;
-/** An element is stored without a pause, and compression hides its size from the node's limit for values. */
+/** Storing an element can't pause, and compression hides the element's size from the node's value size limit. */
 const ELEMENT_BYTES_MAX = 16 * 1024 * 1024;
 
 const BAD_FOOTER = 'ERR DUMP payload version or checksum are wrong';
@@ -140,7 +141,7 @@ function putAsInteger(w: ByteWriter, value: Uint8Array): boolean {
 interface StringHead {
   readonly encoding: 'plain' | 'integer' | 'compressed';
   readonly storedLength: number;
-  /** Of the value; for an integer, at most. */
+  /** The value's length. For an integer, an upper bound. */
   readonly length: number;
 }
 
@@ -150,7 +151,7 @@ function payloadOf(args: Arguments): ByteReader {
   return new ByteReader(args.bytes, start, Math.max(start, args.end(PAYLOAD_AT) - FOOTER_BYTES));
 }
 
-/** Any error that says that a payload is damaged becomes Redis' reply. */
+/** Converts any error about a corrupt payload to Redis' error reply. */
 function rejectDamaged(error: unknown): never {
   if (error instanceof ShortBytesError || error instanceof MalformedRdb) reject(BAD_FORMAT);
   throw error;
@@ -165,7 +166,7 @@ function readStringHead(reader: ByteReader): StringHead {
     return { encoding: 'integer', storedLength: 0, length: INTEGER_BYTES_MAX };
   const storedLength = readLength(reader);
   const length = isCompressed ? readLength(reader) : storedLength;
-  // LZF adds at most one byte to each byte.
+  // LZF output is at most twice as long as its input.
   if (storedLength > reader.remaining || storedLength > 2 * length) reject(BAD_FORMAT);
   return { encoding: isCompressed ? 'compressed' : 'plain', storedLength, length };
 }
@@ -230,7 +231,9 @@ function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
   }
 }
 
-/** The arguments are the key, its time to live (0: none) and the payload. IDLETIME and FREQ are checked, and have no effect. */
+/**
+ * The arguments are the key, its TTL (0 for none) and the payload. IDLETIME and FREQ are validated but have no effect.
+ */
 function* runRestore(c: CommandContext): Pausable<void> {
   const { args, out } = c;
   let replaces = false;

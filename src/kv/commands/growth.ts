@@ -1,6 +1,6 @@
 /**
- * The three uses of what a command declares about its growth (`CommandDefinition.growth`): an estimate for the shard's memory
- * budget, a plan that is checked against the limits of key prefixes, and a node's limit on the size of values.
+ * Uses a command's declared growth (`CommandDefinition.growth`) in three ways: to estimate its effect on the shard's
+ * memory budget, to check it against key prefix limits, and to enforce a node's value size limit.
  */
 import { equalBytes } from '../../base/index.js';
 import { ArgumentError, lengthOf, type Arguments } from '../encoding/arguments.js';
@@ -37,7 +37,10 @@ function declareKey(
   }
 }
 
-/** The size of the arguments that belong to a key: those up to the next key if there are any, and else all of them. */
+/**
+ * The size of the arguments that belong to a key. If keys alternate with other arguments, these are the ones up to the
+ * next key. Otherwise all arguments count.
+ */
 function argumentBytesOf(args: Arguments, { step }: KeySpec, keyAt: number): number {
   if (step > 1) return args.end(Math.min(keyAt + step, args.count) - 1) - args.end(keyAt);
   return args.end(args.count - 1) - args.end(0) - lengthOf(args, keyAt);
@@ -58,8 +61,8 @@ export interface ValueLengths {
 }
 
 /**
- * The most that commands add to a shard's charge and number of items. What COPY and BITOP add depends on values that writes
- * in flight may change, so these commands check again when they run (`CommandContext.hasMemoryFor`).
+ * An upper bound on what commands add to a shard's charge and item count. What COPY and BITOP add depends on values
+ * that writes in flight may change, so these commands check again when they run (`CommandContext.hasMemoryFor`).
  */
 export class GrowthEstimate implements Growth {
   bytes = 0;
@@ -80,7 +83,7 @@ export class GrowthEstimate implements Growth {
     return this;
   }
 
-  /** Adds a command. Without `values`, the values that it copies don't count. */
+  /** Adds a command. Copied values are only counted if `values` is given. */
   add(command: Command, args: Arguments, database: number, values: ValueLengths | null): void {
     this.args = args;
     this.database = database;
@@ -121,17 +124,18 @@ export class GrowthEstimate implements Growth {
 }
 
 /**
- * Checks the writes of a transaction, or of a command with many keys, against the limits of their prefixes before the first
- * one changes anything. So a full prefix rejects all of them or none. What they delete or shorten is not credited.
+ * Checks the writes of a transaction or multi-key command against their prefix limits before anything changes, so that
+ * a full prefix rejects either all writes or none. Memory that the writes free isn't credited.
  *
- * The sizes of a script's writes, and of copies of values that the same transaction writes, are not known in advance. These
- * are checked when they are written. The plan decides results, so changing a command's growth needs a new cluster version.
+ * The sizes of a script's writes, and of copies of values that the same transaction writes, aren't known in advance.
+ * They are checked when they are written. The plan affects results, so changing a command's growth needs a new cluster
+ * version.
  */
 export class PrefixPlan implements Growth {
   private readonly addedBytesOf = new Map<ReplicatedRule, number>();
   /**
-   * The charges that keys will have at most, by database and hash: many commands may edit the same value. A key replaces
-   * another with the same hash, which can only make the plan larger.
+   * Each key's maximum charge so far, by database and hash, because many commands may edit the same value. On a hash
+   * collision one key replaces the other, which can only overestimate the total.
    */
   private readonly planned = new Map<number, { readonly key: Uint8Array; readonly charge: number }>();
   private args!: Arguments;
@@ -139,7 +143,7 @@ export class PrefixPlan implements Growth {
 
   constructor(private readonly state: ReplicatedState) {}
 
-  /** The command's keys must have been checked. Afterwards a database must be selected again. */
+  /** The command's keys must already be checked. The caller must select a database again afterward. */
   *add(command: Command, args: Arguments, database: number): Pausable<void> {
     if (!mayGrow(command) || !command.fitsArity(args.count)) return;
     const { work } = this.state;
@@ -262,7 +266,7 @@ class ValueLimit implements Growth {
   }
 
   copy(): void {
-    // The value exists already.
+    // The value already exists.
   }
 
   valueLengthOf(): number {
@@ -273,8 +277,8 @@ class ValueLimit implements Growth {
 const valueLimit = new ValueLimit();
 
 /**
- * For front ends: the error for a data command with a key that is too long, or with a value above the node's setting
- * `limits.valueBytesMax`; else ''.
+ * For API listeners. Returns an error if a data command has a key that is too long, or a value that exceeds the node's
+ * `limits.valueBytesMax` setting. Otherwise returns ''.
  */
 export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: number): string {
   if (args.end(args.count - 1) - args.start(0) > KEY_BYTES_MAX) {
@@ -283,7 +287,7 @@ export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: n
         if (lengthOf(args, at) > KEY_BYTES_MAX) return KEY_TOO_LONG;
     }
   }
-  // The default growth adds up all arguments, which says nothing about a single value. Parsers limit each argument.
+  // The default growth is the sum of all arguments, not the size of a single value. Parsers limit each argument.
   if (!command.definition?.growth) return '';
   valueLimit.bytesMax = valueBytesMax;
   valueLimit.error = '';

@@ -1,8 +1,8 @@
 /**
- * The internal commands that take a key's value to another shard, within a transaction
+ * Internal commands that transfer a key's value to another shard within a transaction
  * (docs/decisions/0116-transactions-across-shards.md).
  *
- *   image:  u8 form | u64 expiry by the wall clock, or 0 | the string, or (u32 length | piece)… of a collection
+ *   image:  u8 form | u64 wall-clock expiry, or 0 | the string, or (u32 length | piece)… of a collection
  */
 import {
   ByteReader,
@@ -27,7 +27,7 @@ import { addElement, estimateCharge } from './copies.js';
 const EXPORT_KEY = { id: 500, isWrite: false };
 const IMPORT_KEY = { id: 501, isWrite: true };
 
-/** `expiry`: the value stays, and only gets the image's expiry. */
+/** With `expiry`, the value is kept and only its expiry is updated. */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
 const IMAGE_HEAD_BYTES = 9;
 /** Encoding the elements of a piece, compared with copying its bytes. */
@@ -43,7 +43,7 @@ export function encodeExportKey(w: ByteWriter, database: number, name: Uint8Arra
   putNumber(w, bytesMax);
 }
 
-/** Makes the key as the image says. The change gets the name `event`. */
+/** Sets the key to the state in the image. The change is reported as `event`. */
 export function encodeImportKey(
   w: ByteWriter,
   database: number,
@@ -99,7 +99,7 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   const image = new ByteReader(args.bytes, args.start(2), args.end(2));
   const [form, wallExpiryMs] = [image.u8(), image.u64()];
   if (form > Form.expiry || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
-  // The key was alive by the clock of the shard that it comes from, and this one's may be ahead.
+  // The key hadn't expired on the source shard's clock, but this shard's clock may be ahead.
   const expiryMs = wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs, true));
   if (form === Form.collection) {
     const collection = yield* collectionOf(c, image);

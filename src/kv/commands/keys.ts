@@ -1,4 +1,4 @@
-/** Commands on keys of any type. Those on all keys are in keyspace.ts, and DUMP and RESTORE in dump.ts. */
+/** Commands on keys of any type. Commands on the whole keyspace are in keyspace.ts. DUMP and RESTORE are in dump.ts. */
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import {
   INT64_MIN,
@@ -49,12 +49,12 @@ function putTally(c: CommandContext): void {
   putInt(c.out, c.tally);
 }
 
-// Expiry. Every change of it gives the item a new version.
+// Expiry. Changing an item's expiry gives it a new version.
 
 const ABSENT = -2;
 const NEVER = -1;
 
-/** Gives the item that was found an expiry, or deletes it if that is in the past. */
+/** Sets the expiry of the item that was found, or deletes the item if the expiry is in the past. */
 export function expireFound(c: CommandContext, expiryMs: number): void {
   if (expiryMs <= c.state.timestampMs) c.deleteFound();
   else rewriteFound(c, expiryMs);
@@ -75,16 +75,16 @@ function rewriteFound({ state }: CommandContext, expiryMs: number): void {
 }
 
 /**
- * The time to live of the item that was found; -1 without an expiry. It counts from the later of the applied timestamp and
- * the leader's clock, because the timestamp of a shard without writes doesn't advance. An item that is expired by the leader's
- * clock has set `needsTime`, and then this result is discarded.
+ * The TTL of the item that was found, or -1 if it has no expiry. The TTL counts from the later of the applied timestamp
+ * and the leader's clock, because a shard's timestamp doesn't advance without writes. If the item has expired by the
+ * leader's clock, its lookup has set `needsTime`, and this result is discarded.
  */
 export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
   const { expiryMs } = state.found;
   return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - Math.max(nowMs, state.timestampMs));
 }
 
-/** By the wall clock. */
+/** The expiry in wall-clock time. */
 function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): number {
   const { expiryMs } = state.found;
   return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - aheadOfWallMs);
@@ -137,7 +137,7 @@ const OTHER_DATABASE_ELSEWHERE =
 const SAME_OBJECT = 'ERR source and destination objects are the same';
 
 /**
- * The 32-bit integer in argument `at`, which should be the number of a database.
+ * Parses argument `at`, a database number, as a 32-bit integer.
  * @throws ArgumentError
  */
 export function int32At(args: Arguments, at: number, errorText = ''): number {
@@ -155,8 +155,9 @@ export function checkDatabase(database: number): number {
 const moved = new Item();
 
 /**
- * Copies the value that was found under the key in argument 1, with its expiry, to another key. Returns whether it did, or
- * null after writing an error. A key that is moved to itself stays as it is, which counts as a success only with `replaces`.
+ * Copies the value found under the key in argument 1, with its expiry, to another key. Returns whether it was copied,
+ * or null after writing an error. Moving a key to itself changes nothing, and counts as a success only if `replaces` is
+ * set.
  */
 function copyFound(
   c: CommandContext,
@@ -268,7 +269,7 @@ function runMove(c: CommandContext): void {
 
 // OBJECT and MEMORY USAGE.
 
-/** Redis stores longer strings apart from their headers. */
+/** Redis stores longer strings separately from their object headers. */
 const EMBEDDED_BYTES_MAX = 44;
 
 /** Runs `put` for the key in argument `keyAt`, if it exists. This doesn't count as a use of the key. */
@@ -292,7 +293,7 @@ function putKeyInfo(c: CommandContext): void {
   putInt(out, ttlMsOfFound(c));
 }
 
-/** Redis' names for a value that was just set. */
+/** Returns the encoding name that Redis would report for a newly set value. */
 function putEncoding(c: CommandContext): void {
   const { valueBytes, valueStart, valueEnd, type } = c.state.found;
   const valueType = valueTypeWithCode(type);
@@ -302,8 +303,8 @@ function putEncoding(c: CommandContext): void {
 }
 
 /**
- * Each replica counts uses by itself, from the shard's first eviction on. They are not part of the state, so a transaction
- * or a script that may write never sees them.
+ * Each replica counts accesses independently, starting at the shard's first eviction. The counts aren't part of the
+ * state, so a transaction or script that may write never sees them.
  */
 function putFrequency({ state, local, out }: CommandContext): void {
   if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);

@@ -1,9 +1,10 @@
 /**
- * Commands on all keys of a shard. For a client, the front end combines the shards; a script sees only its own.
+ * Commands on all of a shard's keys. For a client, the API layer combines the results of all shards. A script sees only
+ * its own shard.
  *
- * Scans go through the keys in the order of their hashes. The hash seed is replicated, so this order is the same on every
- * replica and in every snapshot, however the table grows. So a scan returns every key that exists from its first page to its
- * last. The limits here decide results, so changing one needs a new cluster version.
+ * Scans visit keys in hash order. The hash seed is replicated, so this order is the same on every replica and in every
+ * snapshot, however the table grows. A scan therefore returns every key that exists for its whole duration. The limits
+ * here affect results, so changing one needs a new cluster version.
  */
 import {
   ALL_SLOTS,
@@ -49,48 +50,52 @@ import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefini
 import { checkDatabase, int32At } from './keys.js';
 import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
 
-/** The most keys that one page visits, except for those with the same hash as the last one. */
+/** Maximum number of keys that one page visits, not counting keys with the same hash as the last one. */
 export const SCAN_COUNT_MAX = 10_000;
 export const SCAN_COUNT_DEFAULT = 10;
 const CURSOR_DIGITS_MAX = 16;
-/** A page ends at the next hash once it has this many bytes of keys, … */
+/** A page ends at the next hash once it has this many bytes of keys. */
 const PAGE_BYTES_MAX = 1024 * 1024;
-/** … or this many steps of pattern matching: a few milliseconds. */
+/** A page also ends after this many steps of pattern matching, which take a few milliseconds. */
 const PAGE_STEPS_MAX = 1_000_000;
-/** A page is read in parts of this many steps, and can pause between them. Cold keys make it long. */
+/**
+ * A page is read in parts of this many steps, and can pause between them. This matters for cold keys, which are slow.
+ */
 const PART_STEPS = 200_000;
 /** KEYS fails if it finds more keys, or more bytes of keys. */
 export const KEYS_COUNT_MAX = 1_000_000;
 export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 export const TOO_MANY_KEYS = 'ERR KEYS found more than one reply may hold; use SCAN';
-/** The search for a random key skips at most this many expired items, … */
+/** The search for a random key skips at most this many expired items. */
 const EXPIRED_PASSED_MAX = 10_000;
-/** … and takes at most this many steps, which matters for cold items. */
+/** The search for a random key takes at most this many steps, which matters for cold items. */
 const RANDOM_KEY_STEPS_MAX = 3_000_000;
 
 const ANY_KEY = Uint8Array.of(0x2a); // *
 const ANY_TYPE = -1;
-/** What a scan looks for if no type has the name that was given. */
+/** The type that a scan looks for if the given type name is unknown. */
 const NO_TYPE = -2;
 
 const SCAN_PAGE = { id: 157, isWrite: false };
 const KEY_AFTER = { id: 158, isWrite: false };
 const FLUSH_SLOTS = { id: 480, isWrite: true };
 
-/** Narrows a page of keys. The shard must own the first slot, and leaves out the slots after its own. */
+/** Restricts a page of keys. The shard must own the first slot, and omits any slots beyond its own range. */
 export interface PageBounds extends SlotRange {
-  /** The page ends at this hash at the latest, … */
+  /** The page ends at this hash at the latest. */
   readonly endHash: number;
-  /** … and otherwise at a multiple of this. */
+  /** A page that ends before `endHash` ends at a multiple of this. */
   readonly hashStep: number;
 }
 
 const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep: 1 };
 
 /**
- * Encodes the read of one page of keys. `fromHash` is 0, or the next hash of the page before. `pattern` is a glob; null for
- * every key. `type` is the code of the only type to return. The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`.
- * With `bounds` it is `array(4) [int next hash; int last slot of the page; int digest of the placements; array of keys]`.
+ * Encodes a read of one page of keys. `fromHash` is 0, or the next hash returned by the previous page. `pattern` is a
+ * glob, or null for all keys. `type` is the code of the only type to return.
+ *
+ * The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`. With `bounds` it is `array(4) [int next
+ * hash; int last slot of the page; int digest of the placements; array of keys]`.
  */
 export function encodeScan(
   w: ByteWriter,
@@ -127,7 +132,7 @@ export function readPageHead(reader: ByteReader): PageHead {
   return { ...head, keyCount: reader.u32() };
 }
 
-/** Encodes a FLUSHDB that the shard refuses with STALE_MAP unless it owns exactly these keys. */
+/** Encodes a FLUSHDB that the shard rejects with STALE_MAP unless it owns exactly these keys. */
 export function encodeFlushOf(
   w: ByteWriter,
   { firstSlot, lastSlot, placements }: OwnedKeys,
@@ -137,15 +142,17 @@ export function encodeFlushOf(
   for (const number of [firstSlot, lastSlot, placements.digest]) putNumber(w, number);
 }
 
-/** Encodes the read of the first key at or after a hash, which the caller draws at random. The result is the key, or nil. */
+/**
+ * Encodes a read of the first key at or after a hash, which the caller picks at random. The result is the key, or nil.
+ */
 export function encodeRandomKey(w: ByteWriter, atHash: number): void {
   beginCall(w, KEY_AFTER);
   putNumber(w, atHash);
 }
 
 /**
- * Visits keys from a hash on until it has seen `countMax` of them, including expired ones, and then the rest of those in
- * the same step of hashes as the last. Appends the matching ones to `out`, and counts them in `c.tally`. Returns the next hash.
+ * Visits `countMax` keys (including expired ones) starting at `fromHash`, and then the remaining keys in the last key's
+ * hash step. Appends matching keys to `out`, and counts them in `c.tally`. Returns the next hash.
  */
 function* scanPage(
   c: CommandContext,
@@ -280,7 +287,10 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
   return options;
 }
 
-/** For scripts, which see only their shard. So only the cursor's hash counts, whichever shard the script's keys have moved to. */
+/**
+ * For scripts, which see only their own shard. Only the cursor's hash is used, even if the script's keys have moved to
+ * another shard.
+ */
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
   const keys = new ByteWriter();
@@ -370,7 +380,7 @@ const SWAP_STRANDS_KEYS =
   'CROSSSLOT these databases have different placements, so their keys would end up in the wrong shards. ' +
   'Place both in the same shard with: quorate place database N --shard ID';
 
-/** Every shard decides alike, whether or not it has the keys. */
+/** Every shard makes the same decision, whether or not it has keys in these databases. */
 function runSwapdb(c: CommandContext): void {
   const { args, state, out } = c;
   const first = int32At(args, 1, 'ERR invalid first DB index');

@@ -1,6 +1,6 @@
 /**
- * LCS: the longest common subsequence of two values, its length, or where its parts are. If there are several of the same
- * length, the choice is the same as in Redis.
+ * LCS: returns the longest common subsequence of two values, its length, or the positions of its parts. Ties are broken
+ * as in Redis.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import { integerAt, isWord, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
@@ -10,11 +10,11 @@ import { countBits } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 
-/** The product of both lengths; with this one the comparison takes about 15 ms. */
+/** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
-/** A shorter value counts as this long: each byte of the other one has a cost of its own. */
+/** A shorter value counts as this long, because each byte of the other value has a fixed cost. */
 const COUNTED_BYTES_MIN = 64;
-/** So many pairs of bytes take as long as going through one byte elsewhere. */
+/** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */
 const PAIRS_AS_BYTE = 4;
 const WORD_BITS = 32;
 const ABSENT = -1;
@@ -124,15 +124,15 @@ function putPlace(out: CommandContext['out'], start: number, end: number): void 
 }
 
 /**
- * The longest common subsequence of two byte strings, 32 steps at a time (Crochemore, Hyyrö).
+ * Computes the longest common subsequence of two byte strings, 32 steps at a time (Crochemore, Hyyrö).
  *
- * L(i, j) is the length for the first i bytes of `a` and the first j bytes of `b`. A row has one bit for each j: it is clear
- * where L(i, j) is larger than L(i, j - 1). The next row follows from these bits, and from the places where `b` has the
- * next byte of `a`, by one addition of long binary numbers.
+ * L(i, j) is its length for the first i bytes of `a` and the first j bytes of `b`. A row has one bit for each j, which
+ * is clear where L(i, j) is greater than L(i, j - 1). Each row is computed with one multi-word addition, from the
+ * previous row and the positions in `b` of the next byte of `a`.
  */
 class CommonSubsequence {
   readonly length: number;
-  /** Words of a row. */
+  /** Number of words per row. */
   private readonly words: number;
   /** All rows, or only the last one. */
   private readonly rows: Int32Array;
@@ -154,7 +154,7 @@ class CommonSubsequence {
     this.length = a.length === 0 || b.length === 0 ? 0 : clearBitsOf(row, b.length);
   }
 
-  /** Whether the last byte of `a[0, i)` is to be dropped, and not that of `b[0, j)`, when the two differ. */
+  /** When the last bytes of `a[0, i)` and `b[0, j)` differ, whether to drop the byte from `a` rather than from `b`. */
   dropsFromA(i: number, j: number): boolean {
     const word = this.rows[(i - 1) * this.words + ((j - 1) >>> 5)] as number;
     return ((word >>> ((j - 1) & 31)) & 1) === 0;
@@ -204,7 +204,7 @@ function nextRow(row: Int32Array, masks: Int32Array, maskAt: number): void {
 function clearBitsOf(row: Int32Array, count: number): number {
   const last = row.length - 1;
   const unused = row.length * WORD_BITS - count;
-  // The bits behind the end of `b` count as set.
+  // The bits past the end of `b` count as set.
   if (unused > 0) row[last] = (row[last] as number) | (-1 << (WORD_BITS - unused));
   const bytes = new Uint8Array(row.buffer);
   return row.length * WORD_BITS - countBits(bytes, 0, 0, bytes.length * 8 - 1);

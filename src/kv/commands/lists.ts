@@ -123,7 +123,7 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
   yield* popMany(c, list, isFirstEnd, count);
 }
 
-/** What undoes a multi-pop whose number of keys is in argument `numkeysAt`. */
+/** Returns the push that undoes a multi-pop whose key count is in argument `numkeysAt`. */
 function pushAtEnd(numkeysAt: number): (args: Arguments) => Push {
   return (args) => (multiPopOf(args, numkeysAt, ENDS).isFirstEnd ? 'lpush' : 'rpush');
 }
@@ -132,7 +132,7 @@ function isLeftAt(args: Arguments, at: number): boolean {
   return (wordAt(args, at, ENDS) ?? reject(SYNTAX_ERROR)) === 'left';
 }
 
-/** The element is stored in the target before it is removed from the source, since only storing can be refused. */
+/** Stores the element in the target before removing it from the source, because only storing can be rejected. */
 function runMove(c: CommandContext, fromLeft: boolean, toLeft: boolean, timeoutAt = 0): void {
   const { args, out } = c;
   if (timeoutAt !== 0) timeoutMsAt(args, timeoutAt);
@@ -202,9 +202,9 @@ function runLtrim(c: CommandContext): void {
 
 interface Search {
   readonly isBackwards?: boolean;
-  /** Matches to pass over. */
+  /** Number of matches to skip. */
   readonly skipped?: number;
-  /** The most matches to return, and the most elements to compare; 0 means no limit. */
+  /** Maximum numbers of matches to return and of elements to compare. 0 means no limit. */
   readonly countMax: number;
   readonly comparedMax?: number;
 }

@@ -1,7 +1,6 @@
 /**
- * What COMMAND reports about the commands that are not data commands: those that a node answers itself, and the containers
- * of subcommands. They are in the registry because scripts check their arity and rights. The RESP front end has their
- * functions.
+ * What COMMAND reports about non-data commands: commands that a node handles locally, and containers of subcommands.
+ * They are in the registry because scripts check their arity and permissions. The RESP listener implements them.
  */
 import { KeyUse } from '../acl/index.js';
 import { isWord } from '../encoding/arguments.js';
@@ -18,8 +17,8 @@ import {
 } from './command.js';
 
 /**
- * As Redis 7.0 reports them. A line has: name, arity, flags, ACL categories beyond those that follow from the flags, tips, and
- * the key specification. That has flags, the index of the first key, and `one`, `all` or `count`.
+ * The values that Redis 7.0 reports. The columns are name, arity, flags, ACL categories not implied by the flags, tips,
+ * and key specification. A key specification has flags, the index of the first key, and `one`, `all` or `count`.
  */
 const LINES = `
 object -2 - - - -

@@ -1,6 +1,6 @@
 /**
- * The read that counts a shard's keys of a database or a prefix, by which a new placement gets its shard
- * (docs/decisions/0105-key-placement.md).
+ * A read that counts a shard's keys in a database or under a prefix. The counts determine which shard a new placement
+ * gets (docs/decisions/0105-key-placement.md).
  */
 import {
   ByteReader,
@@ -16,7 +16,7 @@ import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';
 
-/** A cursor is `database * 2^32 + hash`. This one is behind the last key. */
+/** A cursor is `database * 2^32 + hash`. This cursor is past the last key. */
 export const KEY_COUNT_END = DATABASE_COUNT * END_OF_HASHES;
 /** One page takes a few milliseconds. */
 const PAGE_STEPS = 200_000;
@@ -24,7 +24,7 @@ const COUNT_KEYS = { id: 460, isWrite: false };
 
 export interface KeyCount {
   readonly nextCursor: number;
-  /** The keys of this page that the table gives to another shard. */
+  /** Number of keys in this page that the placement table assigns to another shard. */
   readonly keys: number;
 }
 

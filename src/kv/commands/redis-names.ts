@@ -1,9 +1,10 @@
 /**
- * The names of all commands of Redis and Valkey. For a command that is here but not in the registry, the error says that it
- * is not served yet, and not that it is unknown. Scripts see these errors, so changing the names needs a new cluster version.
+ * The names of all Redis and Valkey commands. A command that is listed here but missing from the registry is reported
+ * as not served yet, rather than as unknown. Scripts see these errors, so changing the names needs a new cluster
+ * version.
  */
 
-/** The Redis version whose replies Quorate gives. HELLO and INFO show it. */
+/** The Redis version whose replies Quorate matches. HELLO and INFO report it. */
 export const REDIS_VERSION = '7.0.15';
 
 const NAMES = `
@@ -35,7 +36,7 @@ const NEWER_NAMES = `
   msetex trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr
   vsim waitaof xackdel xcfgset xdelex xidmprecord xnack
 `;
-/** Subcommands and ACL categories of those servers that apply to nothing here. */
+/** Subcommands and ACL categories of those servers that have no equivalent in Quorate. */
 const UNSERVED_ACL_NAMES = `
   client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot
   cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats
@@ -46,7 +47,7 @@ const UNSERVED_ACL_NAMES = `
 `
   .trim()
   .split(/\s+/);
-/** Commands of the modules that Redis 8 and Valkey are distributed with. */
+/** Commands of the modules that ship with Redis 8 and Valkey. */
 const MODULE_COMMAND = /^(_?ft|bf|cf|cms|json|search|tdigest|timeseries|topk|ts)\.[\w|-]+$/;
 
 const REDIS_COMMANDS: ReadonlySet<string> = new Set(`${NAMES} ${NEWER_NAMES}`.trim().split(/\s+/));

@@ -1,6 +1,7 @@
 /**
- * All commands: by name for front ends and scripts, and by id for the log. To add a data command, add its definition to the
- * file of its data type. A new file also needs a line in `DEFINITIONS`. CONTRIBUTING.md has an example.
+ * The registry of all commands, by name for API listeners and scripts, and by id for the log. To add a data command,
+ * add its definition to the file for its data type. A new file also needs a line in `DEFINITIONS`. CONTRIBUTING.md has
+ * an example.
  */
 import {
   assert,
@@ -140,7 +141,7 @@ COMMANDS.forEach(({ name }, row) => {
   rowsByHash[slot] = row;
 });
 
-/** The index in `COMMANDS` of the command that argument `at` names, in any case; -1 for none. */
+/** Returns the index in `COMMANDS` of the command named by argument `at` (case-insensitive), or -1. */
 export function findRow(args: Arguments, at = 0): number {
   const { bytes } = args;
   const start = args.start(at);
@@ -170,8 +171,8 @@ function hashName(bytes: Uint8Array, start: number, end: number): number {
 // Running a command, by itself or inside a transaction or a script.
 
 /**
- * Runs a data command in the selected database, and appends its result to `c.out`. Undefined stands for a command that this
- * build doesn't have.
+ * Runs a data command in the selected database, and appends its result to `c.out`. `command` is undefined if this build
+ * doesn't have it.
  * @throws ArgumentError, WrongShardError, Refusal before it changes anything; BudgetExceededError
  */
 export function runCommand(c: CommandContext, command: Command | undefined, args: Arguments): RestOfWork {
@@ -189,7 +190,7 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
   c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
-  // Every lookup checks its key. With several keys that would be too late for the first write.
+  // Every lookup checks its key. With several keys, all must be checked up front, before the first write.
   if (command.onlyKeyAt !== 0) return run(c);
   if (!c.isShort || (state.rules.hasLimits && mayGrow(command))) return runWithManyKeys(c, command, run);
   checkKeys(c, command, args);
@@ -204,7 +205,7 @@ export function checkKeys(c: CommandContext, command: Command, args: Arguments):
   }
 }
 
-/** A key in another database may have another slot there. The command checks it when it looks it up. */
+/** A key may have a different slot in another database. The command checks that key when it looks it up. */
 function keysInOwnDatabase({ keys, definition }: Command, args: Arguments): Command['keys'] {
   return (definition?.targetDatabaseOf?.(args) ?? -1) < 0 ? keys : keys.slice(0, 1);
 }
@@ -237,8 +238,9 @@ function* runWithManyKeys(
 }
 
 /**
- * Runs one command of a transaction or a script by `run`, appends its result to `out`, and charges the request for it. The
- * command sees what those before it changed. If it is rejected, its result is the error, and the request continues.
+ * Uses `run` to run one command of a transaction or script, appends its result to `out`, and charges the request for
+ * it. The command sees the changes of earlier commands. If it is rejected, its result is the error, and the request
+ * continues.
  *
  * @param bytes The size of the command.
  * @throws BudgetExceededError The command may have changed something, so the request must be rolled back.
@@ -284,7 +286,7 @@ function* finishNested(
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
-  // A reply that turned out too large was still built.
+  // Charge for building the reply, even if it turned out to be too large.
   c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));
   out.length = mark;
   if (error instanceof ArgumentError) putErrorText(out, error.text);
@@ -295,7 +297,7 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   else throw error;
 }
 
-/** It begins with Redis' text. */
+/** The message starts with Redis' error text. */
 function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHint): string {
   return (
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
@@ -303,7 +305,7 @@ function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHin
   );
 }
 
-/** Errors that depend on more than a command's keys. In a transaction across shards they end the whole part. */
+/** Errors that depend on more than a command's keys. In a cross-shard transaction they abort the whole part. */
 const LIMIT_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
 
 function endNested({ state: { work }, guard }: CommandContext, out: ByteWriter, mark: number): void {

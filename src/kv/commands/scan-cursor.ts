@@ -1,10 +1,11 @@
 /**
- * The cursor of SCAN. It means the same at every node, and no node remembers it (docs/decisions/0112-clients-and-hand-overs.md).
- * Clients read it as a double, so it has 53 bits. From the highest on:
+ * The SCAN cursor. It is valid on every node, and no node keeps state for it
+ * (docs/decisions/0112-clients-and-hand-overs.md). Clients parse it as a double, so it has 53 bits. From the highest
+ * bit to the lowest:
  *
  *   1 isWidened | 5 changeCount | 14 firstSlot | 14 slots after lastSlot | 19 hash / CURSOR_HASH_STEP
  *
- * In a cluster that has always had one shard, only the hash isn't 0.
+ * In a cluster that has always had one shard, all fields except the hash are 0.
  */
 import { SLOT_COUNT, type ScanRange } from '../../base/index.js';
 
@@ -13,11 +14,11 @@ const HASH_STEPS = 2 ** 19;
 export const CURSOR_HASH_STEP = 2 ** 32 / HASH_STEPS;
 export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 
-/** The slots below the range are done. Where `hash` is 0, `lastSlot` has no meaning. */
+/** The slots below the range have been scanned. If `hash` is 0, `lastSlot` is meaningless. */
 export interface ScanCursor extends ScanRange {
-  /** The number of changes after which the scan would have to begin again, modulo `CURSOR_CHANGE_COUNTS`. */
+  /** The number of changes that would force the scan to restart, modulo `CURSOR_CHANGE_COUNTS`. */
   readonly changeCount: number;
-  /** A scan of one node's shards has met a hand-over, and covers all shards now. */
+  /** A scan of one node's shards ran into a hand-over, and now covers all shards. */
   readonly isWidened: boolean;
 }
 
@@ -27,7 +28,7 @@ export function cursorToNumber({ isWidened, changeCount, firstSlot, lastSlot, ha
   return slots * HASH_STEPS + hash / CURSOR_HASH_STEP;
 }
 
-/** Every safe integer from 0 on is a cursor. */
+/** Every non-negative safe integer is a valid cursor. */
 export function cursorOfNumber(number: number): ScanCursor {
   let rest = number;
   const take = (values: number): number => {

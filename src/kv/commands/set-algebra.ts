@@ -1,6 +1,6 @@
 /**
- * Unions, intersections and differences of sets and of sorted sets. The result is built aside, so a command that exceeds its
- * work budget changes nothing.
+ * Unions, intersections and differences of sets and sorted sets. The result is built in a temporary collection, so a
+ * command that exceeds its work budget changes nothing.
  */
 import { integerAt, isWord, reject, SYNTAX_ERROR, wordAt } from '../encoding/arguments.js';
 import { putInt } from '../encoding/result.js';
@@ -23,7 +23,10 @@ interface Source {
   weight: number;
 }
 
-/** Gets a member of the result, which `members` shows. In a union, it may get the same member again. False ends the search. */
+/**
+ * Receives one member of the result, as the current member of `members`. In a union it may receive the same member more
+ * than once. Returning false stops the search.
+ */
 type Emit = (members: Members, score: number) => boolean | void;
 
 const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
@@ -45,7 +48,7 @@ function* openSources(
   return sources;
 }
 
-/** The weighted score of the member that the source shows. It is NaN for infinity times 0. */
+/** The weighted score of the source's current member. NaN for infinity times 0. */
 function scoreIn({ members, weight }: Source): number {
   return weight * (members instanceof SortedSet ? members.score : 1);
 }
@@ -77,7 +80,8 @@ function* combine(
         if (isShared) score = aggregateOf(aggregate, score, scoreIn(other));
         isInResult = isShared === (operation === 'inter');
         if (c.shouldPause()) yield;
-        // Also without a pause, since the steps must not depend on where a replica pauses.
+        // Read the member again even if there was no pause, because the step count must not depend on where a replica
+        // pauses.
         members.read(rank);
       }
       if (isInResult && emit(members, score) === false) return;

@@ -79,7 +79,7 @@ function runSmove(c: CommandContext): void {
   if (rank === ABSENT) return;
   c.beginDraining();
   addMember(c, target, 3);
-  // Redis reports the removal first. But if a rule can refuse the new member, that must happen before the removal.
+  // Redis reports the removal first. But if a rule can reject the new member, that must happen before the removal.
   if (c.state.rules.hasLimits) c.save(target, EventName.sadd);
   source.removeAt(rank);
   c.save(source, EventName.srem);

@@ -115,7 +115,7 @@ export function putRange(
 // Adding and removing members.
 
 const ADD_OPTIONS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'] as const;
-/** The bit of each of those in `c.options`. Above them is the argument with the first score. */
+/** Each option's bit in `c.options`. The higher bits hold the argument index of the first score. */
 const Add = { nx: 1, xx: 2, gt: 4, lt: 8, ch: 16, incr: 32 } as const;
 const ADD_BITS = 6;
 
@@ -148,7 +148,7 @@ function addPairs(c: CommandContext, pairs: number): RestOfWork {
   return c.repeat(c.open(1, SORTED_SET), 0, pairs, addPair, finishAdd);
 }
 
-/** With INCR it writes the reply. Otherwise it counts what the reply counts. */
+/** With INCR, writes the reply. Otherwise updates the count for the reply. */
 function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
   const { args, options, out } = c;
   const memberAt = (options >>> ADD_BITS) + 2 * pair + 1;
@@ -210,7 +210,7 @@ function runZrank(c: CommandContext, isReversed: boolean): void {
 // Ranges.
 
 type RangeKind = 'rank' | 'score' | 'lex';
-/** A range whose arguments were parsed. It returns its indexes `[from, to)` in a sorted set. */
+/** A parsed range. Returns the indexes `[from, to)` that it covers in a sorted set. */
 type Range = (zset: SortedSet) => [from: number, to: number];
 /** One end of a range: the index at which the range begins, or before which it ends. */
 type Bound = (zset: SortedSet) => number;
@@ -277,7 +277,7 @@ interface RangeOptions {
   limit: number;
 }
 
-/** A command whose name says the kind and the direction passes them as `fixed`. */
+/** Commands whose name implies the range kind and direction pass them as `fixed`. */
 function rangeOptionsOf(
   args: Arguments,
   firstAt: number,

@@ -1,4 +1,4 @@
-/** What the commands on streams share: IDs and the options of XREAD in arguments, and IDs and entries in replies. */
+/** Helpers shared by the stream commands: parsing IDs and XREAD options, and writing IDs and entries to replies. */
 import {
   integerAt,
   isWord,
@@ -19,7 +19,7 @@ import { key, type Growth, type KeySpec, type Wait } from './command.js';
 
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
-/** What a stream without entries and groups is charged, at most. */
+/** Maximum charge of a stream without entries or groups. */
 export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
 
 /** Declares the growth of a command that may create the stream. */
@@ -43,7 +43,7 @@ export const INVALID_ID = 'ERR Invalid stream ID specified as stream command arg
 export const ID_ARGUMENT_BYTES_MAX = 127;
 const OPEN_PARENTHESIS = 0x28;
 
-/** Reads `ms-sequence` or `ms` into `id`, and returns whether argument `at` is one of them. */
+/** Parses argument `at` as `ms-sequence` or `ms` into `id`. Returns whether it is valid. */
 export function parseId(args: Arguments, at: number, id: StreamId): boolean {
   return lengthOf(args, at) <= ID_ARGUMENT_BYTES_MAX && id.parse(args.bytes, args.start(at), args.end(at), 0);
 }
@@ -52,7 +52,7 @@ export function idAt(args: Arguments, at: number, id = new StreamId()): StreamId
   return parseId(args, at, id) ? id : reject(INVALID_ID);
 }
 
-/** As `idAt`, or `-` for the lowest ID and `+` for the highest. */
+/** Like `idAt`, but also accepts `-` for the lowest ID and `+` for the highest. */
 export function idOrExtremeAt(args: Arguments, at: number): StreamId {
   if (isWord(args, at, '-')) return new StreamId();
   return isWord(args, at, '+') ? new StreamId().fill(-1) : idAt(args, at);
@@ -82,7 +82,10 @@ export function* checkIds(c: CommandContext, firstAt: number): Pausable<void> {
 
 // XREAD and XREADGROUP.
 
-/** The number of arguments of the option at `at`, with its name; 0 if there is no such option. STREAMS is none. */
+/**
+ * The number of arguments of the option at `at`, including its name, or 0 if it isn't an option. STREAMS doesn't count
+ * as one.
+ */
 function optionLengthAt(args: Arguments, at: number): number {
   const isPair = isWord(args, at, 'count') || isWord(args, at, 'block');
   const length = isPair ? 2 : isWord(args, at, 'group') ? 3 : isWord(args, at, 'noack') ? 1 : 0;
@@ -105,17 +108,17 @@ export interface ReadOptions {
   /** The argument with the first key. The ID for the key in argument `at` is in `at + keyCount`. */
   firstAt: number;
   keyCount: number;
-  /** The most entries from each stream. */
+  /** Maximum number of entries per stream. */
   countMax: number;
   /** The argument of BLOCK, where 0 means no limit; null without that option. */
   timeoutMs: number | null;
-  /** The argument with the group's name, which the consumer's follows; 0 for XREAD. */
+  /** The argument with the group name, which is followed by the consumer name. 0 for XREAD. */
   groupAt: number;
   isNoAck: boolean;
 }
 
 /**
- * The options of XREAD, or with `hasGroup` of XREADGROUP. It doesn't check the IDs.
+ * Parses the options of XREAD, or of XREADGROUP if `hasGroup` is set. Doesn't check the IDs.
  * @throws ArgumentError
  */
 export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
@@ -174,7 +177,7 @@ export function blockInScriptError(args: Arguments): string {
 
 // Replies.
 
-/** Writing an ID as text, and one field or value without its bytes. */
+/** Cost of writing an ID as text, and of writing one field or value (not counting its bytes). */
 const ID_STEPS = 12;
 const STRING_STEPS = 3;
 const idText = new Uint8Array(ID_TEXT_BYTES_MAX);
@@ -184,7 +187,7 @@ export function putId(c: CommandContext, id: StreamId): void {
   putElement(c, idText, id.print(idText), idText.length);
 }
 
-/** Starts an array, or what `put` starts, and returns the position for `setCount`. */
+/** Starts an array (or the type that `put` writes), and returns the position to pass to `setCount`. */
 export function beginCounted({ out }: CommandContext, put = putArray): number {
   put(out, 0);
   return out.length - 4;

@@ -1,8 +1,8 @@
 /**
  * Commands that change consumer groups. XREADGROUP runs here in its non-blocking form, as it does in a transaction.
  *
- * Delivering an entry stores a pending entry. The commands that do so run even when memory is full, up to the overdraft for
- * draining, since consumers could otherwise never empty a full stream.
+ * Delivering an entry stores a pending entry. Commands that deliver entries run even when memory is full, up to the
+ * overdraft for draining, because consumers could otherwise never empty a full stream.
  */
 import { KeyUse } from '../acl/index.js';
 import {
@@ -56,9 +56,9 @@ import {
   waitOfXreadgroup,
 } from './stream-arguments.js';
 
-/** Finding and removing the two records of a pending entry, at most. */
+/** Maximum cost of finding and removing a pending entry's two records. */
 const ACK_STEPS = 350;
-/** The most that the record of a group or a consumer has besides its name. */
+/** Maximum size of a group's or consumer's record, not counting its name. */
 const NAMED_RECORD_BYTES = 48;
 
 export function nameAt(args: Arguments, at: number): Uint8Array {
@@ -72,7 +72,7 @@ function newNameAt(args: Arguments, at: number): Uint8Array {
   return nameAt(args, at);
 }
 
-/** For error texts. Redis ends an argument at its first zero byte. */
+/** For error messages. Redis truncates an argument at its first zero byte. */
 function quoted(args: Arguments, at: number): string {
   return textOf(args, at).split('\0', 1)[0] as string;
 }
@@ -112,7 +112,10 @@ export function rejectSubcommand(args: Arguments, container: string): never {
   );
 }
 
-/** Runs work that may fail after it has changed something: its reply, its steps or its memory may turn out too large. */
+/**
+ * Runs work that may exceed the reply, step or memory limit after it has changed something, and rolls it back if it
+ * fails.
+ */
 function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> {
   const savepoint = c.state.savepoint();
   try {
@@ -124,7 +127,10 @@ function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> 
   }
 }
 
-/** Hands entries of one stream to one consumer. As in Redis 7.0, the consumer is created or seen only if it gets to act. */
+/**
+ * Delivers one stream's entries to one consumer. As in Redis 7.0, the consumer is created or marked as seen only if the
+ * command uses it.
+ */
 class Delivery {
   readonly stream: Stream;
   readonly group: Group;
@@ -359,7 +365,7 @@ function* runXclaim(c: CommandContext): Pausable<void> {
 
 const AUTOCLAIM_COUNT_DEFAULT = 100;
 const AUTOCLAIM_COUNT_MAX = 2 ** 59;
-/** XAUTOCLAIM looks at this many pending entries for each one that it may claim. */
+/** XAUTOCLAIM inspects this many pending entries for each entry that it may claim. */
 const ATTEMPTS_PER_CLAIM = 10;
 const ID_OBJECT_BYTES = 128;
 
@@ -491,7 +497,7 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   const consumer = groups.findConsumer(group, nameAt(c.args, 4));
   if (consumer === null) return putInt(c.out, 0);
   const [from, to] = groups.pendingRanks(group, consumer);
-  // Each removal also takes a record from before this range.
+  // Each removal also deletes a record before this range, which shifts the ranks.
   for (let i = 0; i < to - from; i++) {
     groups.removePending(group, groups.pendingAt(group, from - i).id);
     if (c.shouldPause()) yield;
@@ -501,7 +507,7 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   putInt(c.out, to - from);
 }
 
-/** The most that a group or consumer is charged. A name is in up to two records, and escaping may double it. */
+/** Maximum charge of a group or consumer. A name is stored in up to two records, and escaping may double its length. */
 function chargeOfName(args: Arguments, at: number): number {
   const length = 2 * lengthOf(args, at) + NAMED_RECORD_BYTES;
   return 2 * Math.max(chargeOfRecord(length, true), chargeOfRecord(Math.min(length, INLINE_BYTES_MAX), true));

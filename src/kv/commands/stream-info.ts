@@ -49,7 +49,7 @@ function putName(c: CommandContext, name: Uint8Array): void {
   putElement(c, name, 0, name.length);
 }
 
-/** A key of a map with its number; null if that is unknown. */
+/** Writes a map key and its numeric value. Pass null if the value is unknown. */
 function putFigure(out: ByteWriter, label: string, value: number | null): void {
   putString(out, label);
   if (value === null) putNil(out);
@@ -235,7 +235,7 @@ function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
   const countMax = given < 0 ? FULL_COUNT_DEFAULT : given || Infinity;
   putMap(out, isFull ? 9 : 10);
   putFigure(out, 'length', size);
-  // There is no radix tree. These are about the figures that Redis would have.
+  // There is no radix tree. These values approximate what Redis would report.
   putFigure(out, 'radix-tree-keys', Math.ceil(size / TRIM_UNIT));
   putFigure(out, 'radix-tree-nodes', Math.ceil(size / TRIM_UNIT) + 1);
   putString(out, 'last-generated-id');

@@ -51,7 +51,7 @@ import {
 /** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
 export const TRIM_UNIT = 100;
 const TRIM_LIMIT_DEFAULT = 100 * TRIM_UNIT;
-/** Finding an entry and removing it from the middle of a page, at most. */
+/** Maximum cost of finding an entry and removing it from the middle of a page. */
 const DELETE_STEPS = 1200;
 /** A larger entry would not fit into a reply, so a consumer group could never get past it. */
 const ENTRY_BYTES_MAX = RESULT_BYTES_MAX - 1024 * 1024;
@@ -66,10 +66,10 @@ class AddOptions {
   lengthMax = 0;
   readonly minId = new StreamId();
   isApproximate = false;
-  /** The most entries to trim; 0 for no limit, and -1 if it isn't given. */
+  /** Maximum number of entries to trim. 0 means no limit, and -1 means that LIMIT wasn't given. */
   limit = -1;
   createsStream = true;
-  /** What the client has chosen of `id`. */
+  /** Which parts of `id` the client specified. */
   given: 'nothing' | 'ms' | 'all' = 'nothing';
   readonly id = new StreamId();
 
@@ -144,7 +144,10 @@ class AddOptions {
 
 const options = new AddOptions();
 
-/** Fills in what the client has left to the server. Returns false unless the ID is higher than the stream's last. */
+/**
+ * Generates the parts of the ID that the client omitted. Returns false unless the ID is greater than the stream's last
+ * ID.
+ */
 function completeId(c: CommandContext, { id, given }: AddOptions, lastId: StreamId): boolean {
   if (given === 'all') return id.compare(lastId) > 0;
   if (given === 'nothing') id.ms.value = streamTimeMs(c);

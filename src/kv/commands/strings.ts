@@ -45,7 +45,7 @@ import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Dec
 import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
 import { xxh3 } from './xxh3.js';
 
-// Options of SET and its relatives.
+// Options of SET and related commands.
 
 const UNITS = ['ex', 'px', 'exat', 'pxat'] as const;
 const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
@@ -55,18 +55,21 @@ const SET_OPTIONS = [...EXPIRY_OPTIONS, ...CONDITIONS, 'get'] as const;
 const GETEX_OPTIONS = [...UNITS, 'persist'] as const;
 type Option = (typeof SET_OPTIONS | typeof GETEX_OPTIONS)[number];
 
-/** What `readOptions` read last. It is shared by all shards, so copy what you need before a pause. */
+/** The options last parsed by `readOptions`. All shards share this object, so copy what you need before a pause. */
 const options = {
   condition: undefined as Option | undefined,
-  /** The argument that a comparison compares with. */
+  /** The argument to compare with, for the comparison options. */
   comparedAt: 0,
   returnsOld: false,
-  /** As `CommandContext.store` takes it. */
+  /** In the form that `CommandContext.store` expects. */
   expiryMs: NO_EXPIRY,
   persists: false,
 };
 
-/** Reads the options from argument `first` on. As in Redis, one may be repeated, but two of a kind are an error. */
+/**
+ * Parses the options starting at argument `first`. As in Redis, an option may be repeated, but conflicting options are
+ * an error.
+ */
 function readOptions(c: CommandContext, first: number, allowed: readonly Option[]): typeof options {
   const { args } = c;
   let condition: Option | undefined;
@@ -313,7 +316,7 @@ function offsetOf(args: Arguments): number {
   return offset >= 0 ? offset : reject('ERR offset is out of range');
 }
 
-/** With no bytes to write it only returns the length, whatever the offset. */
+/** If there are no bytes to write, returns the current length regardless of the offset. */
 function runSetrange(c: CommandContext): void {
   const offset = offsetOf(c.args);
   const exists = c.findString(1);
@@ -337,7 +340,7 @@ function splice(c: CommandContext, exists: boolean, offset: number, partAt: numb
   putInt(c.out, Math.max(oldLength, end));
 }
 
-// Counters. An absent key counts as 0, and the expiry stays.
+// Counters. A missing key counts as 0, and the expiry is preserved.
 
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
 
@@ -352,7 +355,7 @@ function incrementBy(c: CommandContext, delta: number | bigint): void {
   putInt(c.out, sum);
 }
 
-/** The sum, as a number if it is a safe one; null if it leaves the 64-bit range. */
+/** Returns the sum, or null if it overflows 64 bits. The sum is a number if it and both operands are safe integers. */
 export function addInt64(a: number | bigint, b: number | bigint): number | bigint | null {
   if (typeof a === 'number' && typeof b === 'number' && Number.isSafeInteger(a + b)) return a + b;
   const sum = BigInt(a) + BigInt(b);
@@ -369,7 +372,10 @@ const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
 const DECIMAL_STEPS = 200;
 const STEPS_PER_DIGIT = 8;
 
-/** The text of the sum of `present` and the number in argument `amountAt`, or why there is none. Null stands for 0. */
+/**
+ * Returns the sum of `present` and the number in argument `amountAt` as text, or an error. A null `present` counts as
+ * 0.
+ */
 export function addFloat(
   c: CommandContext,
   present: Uint8Array | null,

@@ -1,15 +1,16 @@
 /**
- * What blocking commands wait for, and the internal read that checks it (docs/decisions/0107-blocking-commands.md). No command
- * blocks inside a shard: the client's node waits, and then sends the command.
+ * The conditions that blocking commands wait for, and the internal read that checks them
+ * (docs/decisions/0107-blocking-commands.md). No command blocks inside a shard. The client's node waits, and then sends
+ * the command.
  *
  *   readiness (key condition operand)…
  *
  * The result is an array with one element for each key:
  *
  *   int     how many elements a waiter could take now
- *   nil     the key has another type, which is an error for a new command, but doesn't concern a blocked one
+ *   nil     the key has another type, which is an error for a new command, but is ignored by a blocked one
  *   bytes   nothing yet, and this id replaces the operand `$`
- *   error   the reply for a blocked client, whose stream or group is gone
+ *   error   the reply for a blocked client whose stream or group was deleted
  */
 import type { ByteWriter } from '../../base/index.js';
 import { isWord, reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
@@ -26,7 +27,7 @@ import { findStream, idAt } from './stream-arguments.js';
 import { findGroup } from './stream-groups.js';
 
 const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream', 'group'];
-/** Reading takes nothing from a stream, so one entry serves every reader. */
+/** Reading removes nothing from a stream, so one entry is enough for every reader. */
 const ALL_READERS = 2 ** 32;
 const STREAM_IS_GONE = 'UNBLOCKED the stream key no longer exists';
 const GROUP_IS_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';

@@ -1,9 +1,9 @@
 /**
- * XXH3 with 64 bits, its default secret and no seed: the digest by which newer Redis servers compare long values. The
- * algorithm is that of the xxHash specification.
+ * 64-bit XXH3 with the default secret and no seed, following the xxHash specification. Newer Redis servers use this
+ * digest to compare long values.
  *
- * Values of up to 240 bytes are computed with bigints. For longer ones that would take a second for each few megabytes, so
- * the loop over them keeps 64-bit numbers as two words.
+ * Values of up to 240 bytes are hashed with bigints. For longer values that would take a second per few megabytes, so
+ * their loop represents each 64-bit number as two 32-bit words.
  */
 const SECRET = fromHex(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221' +
@@ -32,7 +32,7 @@ const STRIPES_IN_BLOCK = (SECRET.length - STRIPE_BYTES) / 8;
 
 const TWO_TO_32 = 2 ** 32;
 const SECRET_WORDS = wordsFrom(0, SECRET.length / 4);
-/** The last stripe has a place of its own in the secret. */
+/** The last stripe uses its own offset in the secret. */
 const LAST_SECRET_WORDS = wordsFrom(SECRET.length - STRIPE_BYTES - 7, STRIPE_BYTES / 4);
 const SCRAMBLE_WORD = (SECRET.length - STRIPE_BYTES) / 4;
 
@@ -44,7 +44,7 @@ function u64(value: bigint): bigint {
   return BigInt.asUintN(64, value);
 }
 
-/** The 32-bit word at `at`, lowest byte first. */
+/** The little-endian 32-bit word at `at`. */
 function word(b: Uint8Array, at: number): number {
   return (
     (b[at] as number) |
@@ -73,7 +73,7 @@ function avalanche64(value: bigint): bigint {
   return b ^ (b >> 32n);
 }
 
-/** The two halves of a product of 128 bits, combined. */
+/** XORs the two halves of the 128-bit product. */
 function foldedProduct(a: bigint, b: bigint): bigint {
   const product = a * b;
   return u64(product) ^ (product >> 64n);
@@ -170,7 +170,10 @@ class Lanes {
     this.high[lane] = ((this.high[lane] as number) + high + carry) | 0;
   }
 
-  /** Adds a stripe of 64 bytes: each word to its neighbour, and the product of its halves to its own lane. */
+  /**
+   * Accumulates a 64-byte stripe. Adds each word to the neighboring lane, and the product of its halves to its own
+   * lane.
+   */
   accumulate(b: Uint8Array, at: number, secret: Int32Array, secretWord: number): void {
     for (let lane = 0; lane < LANES; lane++) {
       const low = word(b, at + 8 * lane);

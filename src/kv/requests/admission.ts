@@ -1,6 +1,7 @@
 /**
- * What a leader needs to know about a request before it appends it: how much memory it may need, and whether the shard's
- * cluster version has it. No bytes make these functions throw. A malformed request has no effect, so it needs nothing.
+ * What a leader checks before it appends a request: how much memory the request may need, and whether the shard's
+ * cluster version supports it. These functions never throw, whatever the input. A malformed request has no effect, so
+ * it needs no memory.
  */
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 import type { Command } from '../commands/command.js';
@@ -26,18 +27,18 @@ import type { ShardRules } from '../rules/shard-rules.js';
 import type { ShardState } from '../state/shard-state.js';
 import { forEachNested, partAt, PartFlag, partFlagsOf } from '../encoding/transaction-encoding.js';
 
-/** The result of `growthOf`: one object, so that none is created for each command. */
+/** The result of `growthOf`. It is shared, to avoid allocating an object for each command. */
 export const growth = new GrowthEstimate();
 
 const reader = new ByteReader(EMPTY_BYTES);
 const args = new EncodedArguments();
-/** The arguments and the database of the last `growthOf`, if that was for a call that stores a single value. */
+/** Whether the last `growthOf` was for a call that stores a single value, and that call's database. */
 let isSingleWrite = false;
 let database = 0;
 
 /**
- * Fills `growth` with the most that the request `bytes[start, end)` may add to a shard. Returns whether it needs any memory.
- * Without `values`, the values that it copies don't count.
+ * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard. Returns whether it needs
+ * any memory. Copied values are only counted if `values` is given.
  */
 export function growthOf(
   bytes: Uint8Array,
@@ -68,7 +69,7 @@ function addTransactionGrowth(
   growth.isEstimate = false;
 }
 
-/** A prepared part has its memory reserved by the shard, so `finish` needs none. */
+/** The shard reserves memory for a prepared part, so `finish` needs none. */
 function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
   let hasGuests = false;
   forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
@@ -78,7 +79,7 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
-  // Apply checks the memory of these two.
+  // In these two cases, memory is checked when the part is applied.
   growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
@@ -105,27 +106,30 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
   growth.isEstimate = true;
 }
 
-/** The rule for the key that the request of the last `growthOf` writes; null if there is none, or it writes several. */
+/**
+ * The rule for the key written by the request last passed to `growthOf`. Null if no rule matches or it writes several
+ * keys.
+ */
 function ruleOfWrittenKey(rules: ShardRules): Rule | null {
   return isSingleWrite ? rules.match(args.bytes, args.start(growth.keyAt), args.end(growth.keyAt)) : null;
 }
 
 /**
- * Lowers `growth` to what the prefix of the written key has left. Otherwise writes that a full prefix is going to reject would
- * evict other keys, or take the memory that other writes need.
+ * Caps `growth` at the memory left in the written key's prefix. Otherwise, writes that a full prefix will reject would
+ * evict other keys, or reserve memory that other writes need.
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
-    // These two can take more than they have left now: one evicts meanwhile, the other doesn't count every write yet.
+    // Such rules can accept more than they have left now, because they evict or don't count every write yet.
     if (rule.evicts || rule.usage.isScanning) continue;
     growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
   }
 }
 
 /**
- * Whether the request of the last `growthOf` may run although memory is full, because its keys can go straight to disk. The
- * state machine puts them there once the shard is a sixteenth above its budget (`ShardState.hasRoomInMemory`). A request that
- * writes several keys may run only if all keys of the shard may go to disk.
+ * Whether the request last passed to `growthOf` may run while memory is full, because its keys can go straight to disk.
+ * The state machine puts them there once the shard is 1/16 over its budget (`ShardState.hasRoomInMemory`). A request
+ * that writes several keys qualifies only if all of the shard's keys may go to disk.
  */
 export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
   if (!rules.hasTier) return false;
@@ -138,8 +142,8 @@ export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolea
 }
 
 /**
- * Whether the request of the last `growthOf` replaces a value that is at least as large, in the applied state. A value on disk
- * frees no memory, so it doesn't count.
+ * Whether the request last passed to `growthOf` replaces a value that is at least as large, in the applied state.
+ * Replacing a value on disk frees no memory, so it doesn't count.
  */
 export function addsNothing(state: ShardState): boolean {
   const { keyAt, replacingBytes } = growth;
@@ -150,7 +154,9 @@ export function addsNothing(state: ShardState): boolean {
   return !found.isCold && replacingBytes <= found.valueEnd - found.valueStart;
 }
 
-/** The command of the call `bytes[start, end)`; undefined if it is cut off, or this build has no such command. */
+/**
+ * The command of the call `bytes[start, end)`. Undefined if the call is truncated or this build has no such command.
+ */
 export function commandOfCall(bytes: Uint8Array, start: number, end: number): Command | undefined {
   const at = operandsAt(bytes, start);
   return at + 2 > end ? undefined : commandWithId(((bytes[at] as number) << 8) | (bytes[at + 1] as number));
@@ -167,8 +173,8 @@ export function mayMoveValues(bytes: Uint8Array, start: number, end: number): bo
 const KNOWN_OPS: ReadonlySet<number> = new Set(Object.values(Op));
 
 /**
- * The error for the request `bytes[start, end)` if it, or a command in it, is newer than `clusterVersion`; else null. An op or
- * a command that this build doesn't have may come from a newer build, so no version allows it.
+ * Returns an error if the request `bytes[start, end)` or a command in it is newer than `clusterVersion`, and null
+ * otherwise. An unknown op or command may come from a newer build, so it is rejected at every version.
  */
 export function versionErrorOf(
   bytes: Uint8Array,

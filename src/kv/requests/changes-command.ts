@@ -1,6 +1,6 @@
 /**
- * The read `changes`: the events of the shard's change feed behind a position, as far as a watch wants them
- * (changes-encoding.ts). Replicas keep feeds of different lengths, so this command never runs in the log.
+ * The `changes` read. It returns the events in the shard's change feed that come after a position and match a watch's
+ * filter (changes-encoding.ts). Replicas keep feeds of different lengths, so this command never runs in the log.
  */
 import {
   ByteWriter,
@@ -29,13 +29,13 @@ import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 
-/** Bytes of the feed that one command goes through: some thousand events. */
+/** Maximum feed bytes that one command scans, which is a few thousand events. */
 const READ_BYTES_MAX = 128 * 1024;
 /** A result ends with the event that takes it past this length. */
 const RESULT_BYTES_MAX = 32 * 1024;
-/** A larger value is left out, and the watcher reads it by itself. */
+/** Larger values are omitted, and the watcher reads them separately. */
 const VALUE_BYTES_MAX = 64 * 1024;
-/** Prefixes and keys of one command. */
+/** Maximum number of prefixes and keys in one command. */
 export const CHANGES_FILTERS_MAX = 64;
 
 interface Selection {
@@ -126,12 +126,15 @@ function startOf(
     return last === undefined ? oldest : feed.after(last.version);
   }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
-  // The window may begin behind the position although nothing has changed. One term is one leader's log.
+  // The feed's window may start after the position even though nothing has changed. Equal terms mean the same leader's
+  // log.
   const isAsOldest = position.version === oldest.version && position.term === oldest.term;
   return isAsOldest && position.index < oldest.index ? oldest : position;
 }
 
-/** Writes the wanted events before the hand-over `next` to `out`, and returns where the watch goes on. */
+/**
+ * Writes the matching events before the hand-over `next` to `out`, and returns the position where the watch resumes.
+ */
 function select(
   state: ShardState,
   from: FeedPosition,
@@ -142,7 +145,7 @@ function select(
   const { feed, ownership } = state;
   const read = new ByteWriter(256);
   const answer = feed.read(from, READ_BYTES_MAX, read);
-  // The read is linearizable: a position that is ahead of this replica is one of another history.
+  // The read is linearizable, so a position ahead of this replica must come from a different history.
   if (answer.kind !== 'changes' && answer.kind !== 'end')
     return { status: ChangesStatus.gone, position: from };
   const event = new FeedEvents().reset(read.buffer, 0, read.length);

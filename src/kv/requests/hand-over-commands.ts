@@ -1,6 +1,7 @@
 /**
- * A shard's commands in a hand-over (docs/decisions/0110-hand-over.md); encoding/hand-over-encoding.ts has their bytes. Each names the
- * epoch of its attempt, and does nothing in any other. All of them may be repeated.
+ * The commands that a shard runs during a hand-over (docs/decisions/0110-hand-over.md). Their encoding is in
+ * encoding/hand-over-encoding.ts. Each command carries the epoch of its attempt, and has no effect in any other epoch.
+ * All of them are safe to repeat.
  */
 import {
   activeLinks,
@@ -34,7 +35,10 @@ import { valueTypeWithCode } from '../types/value-types.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 
-/** One `dropStrays` visits this many items, and fewer cold ones. Both decide the state, so they belong to the cluster version. */
+/**
+ * Maximum numbers of items and cold items that one `dropStrays` visits. Both affect the state, so changing them needs a
+ * new cluster version.
+ */
 const DROP_ITEMS_MAX = 256;
 const DROP_COLD_ITEMS_MAX = 64;
 const EDIT_STEPS = 40;
@@ -43,7 +47,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   const ownership = readOwnership(reader);
   expectEnd(reader);
   if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
-  // This is all that a small shard needs.
+  // For a small shard, this one step drops all strays.
   dropSomeStrays(state);
   putArray(out, 4);
   putInt(out, state.ownership.epoch);
@@ -133,7 +137,10 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
   );
 }
 
-/** A key that a source has reported as expired must not be alive here, so the shard's time follows the sources'. */
+/**
+ * A key that a source has reported as expired must not be live here, so this shard's time catches up with the sources'
+ * time.
+ */
 function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
   const { handOver } = state;
   state.seal();
@@ -144,7 +151,7 @@ function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: 
   handOver.outgoing = tally;
 }
 
-// A record never pauses, so all shards share these.
+// Applying a record never pauses, so all shards can share these objects.
 const incoming = new Item();
 const present = new Item();
 
@@ -215,7 +222,7 @@ function applyEdits({ work }: ShardState, { trees }: Forest, r: ByteReader): voi
   }
 }
 
-/** Stores `incoming`, which replaces `present` if that exists. It has no event, and no limit of a prefix refuses it. */
+/** Stores `incoming`, replacing `present` if it exists. Emits no event, and ignores prefix limits. */
 function putStray(state: ShardState, exists: boolean): void {
   const { rules, table, database } = state;
   const { strays } = state.handOver;
@@ -227,7 +234,7 @@ function putStray(state: ShardState, exists: boolean): void {
     rules.areLimitsSuspended = true;
     rules.beforePut(state, incoming, null);
     rules.areLimitsSuspended = false;
-    // This shard's time or rules may be behind the source's. It applies its rules after the commit.
+    // This shard's time or rules may lag behind the source's. The shard applies its own rules after the commit.
     incoming.expiryMs = expiryMs;
   }
   state.work.shortenSlice(stepsForWrite(incoming));
@@ -253,7 +260,7 @@ export function runDropStrays({ reader, out }: CommandContext, state: ShardState
   putInt(out, state.handOver.isDropping ? 1 : 0);
 }
 
-/** Goes through the databases until one needs another step. */
+/** Drops strays database by database, and stops at the first database that needs another step. */
 function dropSomeStrays(state: ShardState): void {
   const { handOver } = state;
   if (!handOver.isDropping) return;

@@ -1,21 +1,26 @@
 /**
  * Commands that only a shard's leader proposes, never a client.
  *
- * - `reap` removes expired items, `evict` removes items that the eviction policy chose. Both list items of any database by
- *   hash and version. An item that was written again since the leader made the list has another version, and stays.
- *   `evictForRules` is `evict` for prefixes above their limits, and removes no more items than these need. Both move an
- *   item to disk instead, if its rules have room there. `demote` is `evict` where the cluster's policy lets no key go: an item
- *   that finds no room on disk stays, unless its own rule evicts.
- * - `promote` brings cold items back into memory. It names them by hash alone, so that it also finds a key that is written all
- *   the time. An item that doesn't fit stays on disk; the others push colder ones out, through `evict`.
- * - `setBudget` sets the shard's memory budget. Its version never goes back, so a late or repeated command changes nothing.
- * - `mark` changes nothing: it gives replicas an index at which they compare their states.
- * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build that
- *   doesn't know that version stops before it applies the entry, and so never applies what comes after it.
- * - `skipVersions` lets a restored cluster continue above the versions of the old one, so that fencing tokens still increase.
- * - `recovered` is the first command of a shard that went on from one replica after it lost its majority
- *   (docs/decisions/0018-lost-majority.md). Writes that other replicas had acknowledged may be gone, so sessions and
- *   feed readers must get an error instead of an answer that looks right.
+ * - `reap` removes expired items, and `evict` removes items that the eviction policy chose. Both identify items in
+ *   any database by hash and version. An item that was rewritten after the leader made the list has a new version,
+ *   so it is kept.
+ * - `evictForRules` is `evict` for prefixes that exceed their limits, and removes no more items than necessary.
+ *   Both eviction commands move an item to disk instead, if its rules have disk space left.
+ * - `demote` replaces `evict` when the cluster's policy forbids eviction. An item that doesn't fit on disk is
+ *   kept, unless its own rule allows eviction.
+ * - `promote` moves cold items back into memory. It identifies them by hash alone, so that it also finds keys that
+ *   are written constantly. An item that doesn't fit stays on disk. Promoted items displace colder ones through
+ *   `evict`.
+ * - `setBudget` sets the shard's memory budget. The budget's version never decreases, so a late or repeated command
+ *   changes nothing.
+ * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
+ * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build
+ *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
+ * - `skipVersions` makes a restored cluster continue above the old cluster's versions, so that fencing tokens keep
+ *   increasing.
+ * - `recovered` is the first command after a shard that lost its quorum is recovered from a single replica
+ *   (docs/decisions/0018-lost-majority.md). Writes that other replicas acknowledged may be lost, so sessions and
+ *   feed readers must get an error instead of a reply that only looks correct.
  */
 import {
   equalBytes,
@@ -42,7 +47,7 @@ import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
-/** Sessions are granted by the clocks of nodes, which may differ by half of this. Refusing a valid session costs little. */
+/** Sessions are granted using node clocks, which may differ by half of this. Rejecting a valid session is cheap. */
 const CLOCK_SKEW_MS = 1000;
 
 export function encodeReap(w: ByteWriter, items: readonly ItemRef[]): void {
@@ -82,8 +87,9 @@ export function encodeRecovered(w: ByteWriter): void {
 }
 
 /**
- * Removes the listed items that still have the listed version. `reap` removes only those that are expired. If a hash and version
- * fit two items, the first one that may go is taken. The list names no database, so that a SWAPDB in flight doesn't void it.
+ * Removes the listed items that still have the listed version. `reap` only removes expired items. If two items match a
+ * hash and version, the first removable one is chosen. The list doesn't name databases, so that a SWAPDB in flight
+ * doesn't invalidate it.
  */
 export function runRemoveItems(
   context: CommandContext,
@@ -120,7 +126,7 @@ export function runRemoveItems(
   putInt(context.out, removed);
 }
 
-/** The result is the version of the budget in force. */
+/** The result is the current budget's version. */
 export function runSetBudget(context: CommandContext): void {
   const { reader, state } = context;
   const budget: Budget = { version: reader.u64(), bytesMax: reader.u64(), itemsMax: reader.u64() };
@@ -129,7 +135,7 @@ export function runSetBudget(context: CommandContext): void {
   putInt(context.out, state.budget.version);
 }
 
-/** The result is the version of the mode in force. */
+/** The result is the current mode's version. */
 export function runSetReadOnly(context: CommandContext): void {
   const { reader, state } = context;
   const mode = readReadOnlyMode(reader);
@@ -144,7 +150,7 @@ export function runMark(context: CommandContext): void {
   putInt(context.out, context.index);
 }
 
-/** The result is the version in force. Throws `UnknownVersionError`. */
+/** The result is the current cluster version. Throws `UnknownVersionError`. */
 export function runRaiseVersion(context: CommandContext, versions: VersionRange): void {
   const { reader, state } = context;
   const to = reader.u32();
@@ -156,7 +162,7 @@ export function runRaiseVersion(context: CommandContext, versions: VersionRange)
   putInt(context.out, state.clusterVersion);
 }
 
-/** Refuses all sessions that were granted so far, and restarts the change feed. */
+/** Rejects all sessions granted so far, and restarts the change feed. */
 export function runRecovered(context: CommandContext): void {
   const { reader, state } = context;
   expectEnd(reader);
@@ -164,7 +170,7 @@ export function runRecovered(context: CommandContext): void {
   putInt(context.out, context.index);
 }
 
-/** Leaves room for as many changes again. */
+/** Leaves another 2^52 versions for future changes. */
 const SKIPPED_VERSION_MAX = 2 ** 52;
 
 export function encodeSkipVersions(w: ByteWriter, version: number): void {
@@ -172,7 +178,7 @@ export function encodeSkipVersions(w: ByteWriter, version: number): void {
   w.u64(version);
 }
 
-/** The change feed has no holes, so it begins again. */
+/** The change feed can't have gaps, so it restarts. */
 export function runSkipVersions({ reader, out }: CommandContext, state: ShardState): void {
   const version = Math.min(reader.u64(), SKIPPED_VERSION_MAX);
   expectEnd(reader);
@@ -188,7 +194,7 @@ export function encodeAddLinks(w: ByteWriter, links: readonly LinkedKeys[]): voi
   putLinks(w, links);
 }
 
-/** The links count as used now, whatever the clock of the replica that found them said. */
+/** The links count as used now, regardless of the clock on the replica that found them. */
 export function runAddLinks({ reader, out }: CommandContext, state: ShardState): void {
   const links = readLinks(reader).map((link) => ({ ...link, usedMs: state.timestampMs }));
   expectEnd(reader);
@@ -206,8 +212,8 @@ function encodeItemRefs(w: ByteWriter, op: Op, items: readonly ItemRef[]): void 
 }
 
 /**
- * Checks the list of items to the command's end, so that a malformed one is refused before anything is removed. Returns
- * their number, the reader back at the first.
+ * Validates the whole item list, so that a malformed command is rejected before anything is removed. Returns the number
+ * of items, and leaves the reader at the first item.
  */
 function readItemRefCount(reader: ByteReader, what: string): number {
   const count = reader.u32();
@@ -218,7 +224,10 @@ function readItemRefCount(reader: ByteReader, what: string): number {
   return count;
 }
 
-/** One command ends after it has moved this many bytes. It decides the state, so it belongs to the cluster version. */
+/**
+ * One command stops after it has moved this many bytes. This affects the state, so changing it needs a new cluster
+ * version.
+ */
 const PROMOTED_BYTES_MAX = 4 * 1024 * 1024;
 const HASH_BYTES = 4;
 
@@ -253,7 +262,7 @@ function haveSameKey(a: StoredItem, b: StoredItem): boolean {
   return equalBytes(a.keyBytes, b.keyBytes, a.keyStart, a.keyEnd, b.keyStart, b.keyEnd);
 }
 
-/** The budget may be exceeded for a moment only if there is a tier to which other items can go. */
+/** The budget may be exceeded briefly, but only if there is a cold tier that other items can move to. */
 function fitsInMemory(state: ReplicatedState, item: StoredItem): boolean {
   const { budget, databases, rules, timestampMs } = state;
   if (item.expiryMs !== 0 && item.expiryMs <= timestampMs) return false;

@@ -1,10 +1,11 @@
 /**
- * What keeps a popped element from being lost between a shard and a client (docs/decisions/0106-kept-replies.md): which
- * requests take something, how a pop is undone, and the ops `settle`, `putBack` and `redeliver`.
+ * Prevents popped elements from being lost between a shard and a client (docs/decisions/0106-kept-replies.md). This
+ * file defines which requests take data out of a shard, how a pop is undone, and the ops `settle`, `putBack` and
+ * `redeliver`.
  *
  *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
  *
- * The arguments are those of the push that restores the elements.
+ * The arguments are passed to the push that restores the elements.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -32,11 +33,11 @@ import { isStranded, withStranded } from '../state/unsettled-pops.js';
 import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
-/** `value`: the reply may be the only copy of something. `pop`: the same, and the command can be undone. */
+/** With `value`, the reply may be the only copy of some data. With `pop`, the command can also be undone. */
 export const Taking = { nothing: 0, value: 1, pop: 2 } as const;
 export type Taking = (typeof Taking)[keyof typeof Taking];
 
-/** What the write `bytes[start, end)` takes. No bytes make this throw. */
+/** What the write `bytes[start, end)` takes. Never throws, whatever the input. */
 export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
   const op = bytes[start];
   if (op === Op.eval || op === Op.transaction || op === Op.decide) return Taking.value;
@@ -48,8 +49,8 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 }
 
 /**
- * Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements, keep keys locked,
- * or keep a hand-over from ending, and a merged shard on the disk.
+ * Whether the op only completes writes that were already admitted. Rejecting it would lose or duplicate their elements,
+ * leave keys locked, or stall a hand-over and leave a merged shard on disk.
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
@@ -68,10 +69,10 @@ function isList(tag: number): boolean {
 
 // Undoing a pop.
 
-/** The position is on disk. */
+/** Indexes into this list are stored on disk, so don't reorder it. */
 const PUSHES: readonly Push[] = ['lpush', 'rpush', 'sadd', 'zadd'];
 const UNDO_KEY_AT = 4;
-/** One push ends after this many elements or bytes. */
+/** Each push is limited to this many elements or bytes. */
 const PUSH_ELEMENTS_MAX = 1024;
 const PUSH_BYTES_MAX = 1024 * 1024;
 const UNDO_WRITER_BYTES = 16 * 1024;
@@ -81,7 +82,7 @@ const popArgs = new EncodedArguments();
 /** Reused for all but large pops. */
 const undoWriter = new ByteWriter(UNDO_WRITER_BYTES);
 
-/** How to undo the pop `call`, whose `result` has elements. */
+/** Returns the undo record for the pop `call`, whose `result` has elements. */
 export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   const command = readCall(popReader, readOp(popReader.reset(call)), popArgs) as Command;
   const putBack = command.definition?.putBack;
@@ -95,7 +96,7 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   const { onlyKeyAt } = command;
   if (onlyKeyAt === 0) putKey(w, result, strings[0], strings[1]);
   else putKey(w, call, popArgs.start(onlyKeyAt), popArgs.end(onlyKeyAt));
-  // In reverse, a list's elements return to their order, and each score comes before its member.
+  // Reversing the strings restores a list's element order, and puts each score before its member.
   for (let at = strings.length - 2; at >= (onlyKeyAt === 0 ? 2 : 0); at -= 2)
     putValue(w, result, strings[at], strings[at + 1]);
   // The arguments must not keep a log entry alive.
@@ -124,8 +125,9 @@ function stringsIn(result: Uint8Array): number[] {
 }
 
 /**
- * To be called after a node's pop `call` has run, with its result in `c.out` from `mark` on. If its key has a `redeliver` rule
- * or its database is placed as a queue, the pop is recorded as unsettled, and its result says so.
+ * Call this after a node's pop `call` has run, with its result in `c.out` starting at `mark`. If the key has a
+ * `redeliver` rule or its database is placed as a queue, the pop is recorded as unsettled, and its result is tagged
+ * accordingly.
  */
 export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
   const { out } = c;
@@ -149,8 +151,8 @@ function checkUndo(undo: Uint8Array): void {
 }
 
 /**
- * Pushes the elements back. No limit of memory or work applies, since they were in the shard a moment ago. Nothing happens if
- * the key has another type by now.
+ * Pushes the elements back. Memory and work limits don't apply, because the elements were in the shard a moment ago.
+ * Does nothing if the key now has another type.
  */
 function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausable<void> {
   const { out } = c;
@@ -166,7 +168,7 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
   while (reader.remaining > 0) {
     w.reset();
     putValue(w, key);
-    // A member that was added again since keeps its new score.
+    // A member that has been added again in the meantime keeps its new score.
     if (push === 'zadd') putWord(w, 'nx');
     for (let count = 0; reader.remaining > 0; count++) {
       if (count % 2 === 0 && (count >= PUSH_ELEMENTS_MAX || w.length >= PUSH_BYTES_MAX)) break;
@@ -200,7 +202,10 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
   return state.ownsKey(key, 0, key.length);
 }
 
-/** Undoes an unsettled pop, or strands it if the shard doesn't serve its key. Returns false if it is gone, or stranded already. */
+/**
+ * Undoes an unsettled pop, or marks it as stranded if the shard doesn't serve its key. Returns false if the pop no
+ * longer exists or is already stranded.
+ */
 function* undoUnsettled(
   c: CommandContext,
   state: ShardState,
@@ -252,8 +257,8 @@ export function appendPutBack(w: ByteWriter, session: number, sequence: number, 
 }
 
 /**
- * Reads the result of a `putBack` with `count` pops: how many of the first ones the shard has handled, and how many of these it has
- * undone. Returns null if the command failed.
+ * Reads the result of a `putBack` with `count` pops. Returns how many pops the shard handled (in order) and how many of
+ * them it undid, or null if the command failed.
  */
 export function readPutBackResult(
   bytes: Uint8Array,
@@ -261,7 +266,7 @@ export function readPutBackResult(
   end: number,
   count: number,
 ): { doneCount: number; undoneCount: number } | null {
-  // Where the two numbers are in an array.
+  // The offsets of the two numbers in an array result, and the array's size.
   const [undoneAt, doneAt, arrayBytes] = [6, 15, 23];
   const intAt = (at: number): number => readU32(bytes, start + at + 4);
   if (bytes[start] === Tag.int) return { undoneCount: intAt(1), doneCount: count };
@@ -269,7 +274,7 @@ export function readPutBackResult(
   return { undoneCount: intAt(undoneAt), doneCount: intAt(doneAt) };
 }
 
-/** Stops before a given undo whose key the shard doesn't serve. */
+/** Stops at the first undo in the request whose key the shard doesn't serve. */
 export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
   const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];
@@ -287,7 +292,7 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
   let undone = 0;
   for (const [doneCount, { session, sequence, undo }] of pops.entries()) {
     if (undo.length === 0) {
-      // An unsettled pop that is gone has been redelivered.
+      // If the unsettled pop no longer exists, it was already redelivered.
       if (yield* undoUnsettled(c, state, session, sequence)) undone++;
     } else if (servesKeyOf(state, undo)) {
       yield* undoPop(c, state, undo);
@@ -301,7 +306,7 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
   putInt(c.out, undone);
 }
 
-/** Undoes all unsettled pops of the session, unless its node has been heard since the entry `heardAt`. */
+/** Undoes all of the session's unsettled pops, unless its node has been active since the log entry `heardAt`. */
 export function encodeRedeliver(w: ByteWriter, session: number, heardAt: LogIndex): void {
   beginCommand(w, Op.redeliver);
   w.u64(session);

@@ -1,9 +1,10 @@
 /**
- * Runs one request: a command of an entry, or a read outside the log. It checks the request's session, gives it a work
- * budget, pauses it when its slice is over, and rolls it back if it exceeds the budget.
+ * Runs one request, which is either a command in a log entry or a read outside the log. The runner checks the request's
+ * session, gives it a work budget, pauses it at the end of each slice, and rolls it back if it exceeds the budget.
  *
- * While a request is paused, its changes are in the tables, so the shard must not be read. Where it pauses has no effect on
- * its result. No bytes make this throw: a request that can't be read gets the result `malformed`, and changes nothing.
+ * While a request is paused, its partial changes are in the tables, so the shard must not be read. Where it pauses has
+ * no effect on its result. No input makes the runner throw. A request that can't be decoded returns `malformed` and
+ * changes nothing.
  */
 import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { WrongShardError, type CommandContext } from '../commands/command-context.js';
@@ -73,7 +74,7 @@ const RECLAIMED_BLOCKS_MAX = 8192;
 export class RequestRunner {
   /** Steps until the next pause. The caller sets it; all requests until then share it. */
   sliceSteps = 0;
-  /** Links that reads have shown, and that the state lacks. Not part of the state: the node proposes them. */
+  /** Links that reads have found and that aren't in the state yet. Not part of the state. The node proposes them. */
   readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
   private rest: Pausable<void> | null = null;
@@ -83,11 +84,11 @@ export class RequestRunner {
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
   private isInSession = false;
-  /** The request, if it is a node's pop in a shard that redelivers some. */
+  /** The request's bytes, if it is a node's pop and the shard redelivers some pops. */
   private pop: Uint8Array | null = null;
   /** With `HeaderFlag.withVersion`: the argument with the key. Otherwise 0. */
   private versionedKeyAt = 0;
-  // What a paused request needs back, since other code selects databases and looks up keys in between.
+  // State to restore when a paused request resumes, because other code selects databases and looks up keys in between.
   private database = 0;
   private isReading = false;
   private hasCaller = false;
@@ -114,7 +115,7 @@ export class RequestRunner {
     return this.rest === null ? 0 : this.state.work.allocatedBytes + this.out.length - this.mark;
   }
 
-  /** Drops a paused request without undoing it, and runs the next ones on this state. */
+  /** Drops a paused request without undoing it. Later requests run on `state`. */
   reset(state: ShardState): void {
     const { context } = this;
     if (this.rest !== null) context.abandonPart();
@@ -260,7 +261,8 @@ export class RequestRunner {
       case Op.skipVersions:
         return runSkipVersions(context, state);
       case Op.resolve:
-        // The session has no reply with this sequence. It keeps this one, so the write can't be applied later.
+        // The session has no reply for this sequence number. It keeps this error as the reply, so the write can't be
+        // applied later.
         expectEnd(context.reader);
         return putError(out, KvError.notApplied);
       case Op.settle:
@@ -274,7 +276,7 @@ export class RequestRunner {
     }
   }
 
-  /** No exception, since a whole pipeline may get this at once. */
+  /** Doesn't throw, because a whole pipeline of requests may be rejected at once. */
   private refuseStale(): void {
     this.isInSession = false;
     this.pop = null;
@@ -295,7 +297,7 @@ export class RequestRunner {
     return runCommand(context, command, args);
   }
 
-  /** Returns false when the write is a repetition, or is refused by its session; the result is then written. */
+  /** Returns false, after writing the result, if the write is a duplicate or its session rejects it. */
   private admit(bytes: Uint8Array, start: number, end: number): boolean {
     const { state, out } = this;
     const { reader } = this.context;
@@ -344,10 +346,10 @@ export class RequestRunner {
     return false;
   }
 
-  /** Replaces the result by an error. Anything unexpected is a bug, and is thrown again. */
+  /** Replaces the result with an error. An unexpected exception is a bug, and is rethrown. */
   private putFailure(error: unknown): void {
     const { out } = this;
-    // A reply that turned out too large was still built.
+    // Charge for building the reply, even if it turned out to be too large.
     if (error instanceof Refusal) this.state.work.spend(stepsForBytes(out.length - this.mark));
     out.length = this.mark;
     this.versionedKeyAt = 0;
@@ -356,7 +358,7 @@ export class RequestRunner {
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
-    // The request may be sent again, or these depend on its bytes alone. So its session doesn't remember them.
+    // The session doesn't keep the remaining errors, because they are retryable or depend only on the request's bytes.
     this.isInSession = false;
     if (error instanceof LockConflict) putError(out, KvError.locked);
     else if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
@@ -370,7 +372,7 @@ export class RequestRunner {
     return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
   }
 
-  /** Completes the array that `call` began. An error stands alone. */
+  /** Completes the array that `call` started. An error is returned without the array. */
   private addVersion(): void {
     const { context, state, out, mark, versionedKeyAt: keyAt } = this;
     const resultAt = mark + ARRAY_HEAD_BYTES;

@@ -1,5 +1,6 @@
 /**
- * The read with which a node learns a shard's route tag, and the keys that go with it (docs/decisions/0111-rerouting.md).
+ * The read that a node uses to get a shard's route tag and the keys that the shard owns under that tag
+ * (docs/decisions/0111-rerouting.md).
  *
  *   result:  bytes, which are  u8 tag | u8 isSealed | ownership (base/ownership.ts)
  */

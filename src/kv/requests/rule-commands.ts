@@ -1,10 +1,12 @@
 /**
- * The commands for rules by key prefix, which only a shard's leader proposes.
+ * Commands for key prefix rules. Only a shard's leader proposes them.
  *
- * - `setRules` replaces the shard's rules. Their version never goes back, so a late or repeated command changes nothing.
- * - `scanForRules` applies new rules to the next existing keys: it counts them, and shortens their expiries.
- * - `evictForRules` (kv/requests/internal-commands.ts) removes items of prefixes that are above their limits, or moves them to
- *   disk.
+ * - `setRules` replaces the shard's rules. Their version never decreases, so a late or repeated command changes
+ *   nothing.
+ * - `scanForRules` applies new rules to the next batch of existing keys, by counting them and shortening their
+ *   expiries.
+ * - `evictForRules` (kv/requests/internal-commands.ts) removes items from prefixes that exceed their limits, or
+ *   moves them to disk.
  */
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -25,14 +27,14 @@ import type { Rule } from '../rules/rule.js';
 import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
 
 /**
- * One step of a scan visits this many items. An item that gets another expiry is written again, and counts as one more for each
- * `REWRITTEN_BYTES_PER_ITEM`. Both decide the state, so they belong to the cluster version.
+ * One scan step visits this many items. An item whose expiry changes is rewritten, and counts as one extra item per
+ * `REWRITTEN_BYTES_PER_ITEM`. Both affect the state, so changing them needs a new cluster version.
  */
 const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
-/** A search that found fewer items to evict, and not enough, was mostly wasted. */
+/** A search that finds fewer items to evict than this is mostly wasted work. */
 const WORTHWHILE_VICTIMS_MIN = 16;
-/** Items of each tier that one command names where there is a disk: some milliseconds of work. */
+/** With a cold tier, the maximum number of items per tier in one command. This is a few milliseconds of work. */
 const TIER_VICTIMS_MAX = 512;
 
 export function encodeSetRules(w: ByteWriter, list: RuleList): void {
@@ -40,13 +42,13 @@ export function encodeSetRules(w: ByteWriter, list: RuleList): void {
   putRuleList(w, list);
 }
 
-/** The result is the version of the rules in force. The first step of the scan is all that a small shard needs. */
+/** The result is the current rules' version. For a small shard, the first step completes the scan. */
 export function runSetRules(context: CommandContext): void {
   const { reader, state } = context;
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
-    // A prepared part runs again, and must then do the same.
+    // A prepared part will run again, and must then have the same effect.
     if (state.transactions.hasLocks && state.rules.changesWrites(list)) throw LOCK_CONFLICT;
     state.replaceRules(list);
     scanStep(state);
@@ -94,7 +96,7 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
       : from
           .choose(source, isCandidate, bytes, lastVersion)
           .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
-  // Cold items go first, and make room on the disk for the others.
+  // Cold items are evicted first, to free disk space for the others.
   const victims = [
     ...choose(coldEvictor, databases.onDisk, coldExcessBytes),
     ...choose(evictor, databases.inMemory, excessBytes),
@@ -130,7 +132,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   const visit = (): boolean => {
     const { hash } = found;
     const longest = rules.ruleOf(found);
-    // A locked key keeps its expiry for now, so the next step begins with it.
+    // A locked key keeps its expiry for now, so the next step starts at this key.
     const mustWait =
       state.transactions.isLocked(hash) && longest !== null && outlives(longest, found, timestampMs);
     if ((work >= itemsMax && hash !== lastHash) || (mustWait && (work === 0 || hash !== lastHash))) {
@@ -156,7 +158,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   for (const { usage } of rules.list) usage.advance(database, nextHash);
   for (const key of outliving) {
     state.select(database);
-    // A write needs a lookup by key before it. The rule shortens the expiry, as for any write.
+    // A write must be preceded by a lookup of its key. The rule shortens the expiry, as for any write.
     state.find(key, 0, key.length, timestampMs);
     state.loadFound();
     state.putFoundWithExpiry(found.expiryMs);
