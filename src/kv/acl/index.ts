@@ -1,10 +1,10 @@
 /**
- * What a user may do: its ACL rules (access/user-rules.ts), compiled so that a check allocates nothing.
+ * A user's permissions: the user's ACL rules (access/user-rules.ts), compiled so that a check allocates nothing.
  *
- * Checks are charged to the `MatchBudget` of their request, and deny everything once it is spent.
+ * Checks are charged to the request's `MatchBudget`, and deny everything once that budget is spent.
  *
- * Replicas check the commands of scripts with this, so changing what a rule means needs a new cluster version. This file
- * is an entry of its own, so that the command line can use it without loading the state machine.
+ * Replicas use this code to check the commands that scripts run, so changing the meaning of a rule requires a new
+ * cluster version. This file is a separate entry point, so that the CLI can use it without loading the state machine.
  */
 import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
 
@@ -18,13 +18,16 @@ export const isCommandRule = (rule: string): boolean => /^[+-]/.test(rule);
 export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
 export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
 
-/** Bits for what a command does with a key. With `none` it only learns about the key, which any pattern allows. */
+/**
+ * Bit flags for how a command uses a key. With `none` it reads only the key's metadata, which any matching pattern
+ * allows.
+ */
 export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
 
 interface KeyPattern {
   readonly uses: number;
   readonly glob: Glob;
-  /** The pattern is a prefix without special characters, and a star. */
+  /** Whether the pattern is a literal prefix followed by `*`. */
   readonly isPrefix: boolean;
 }
 
@@ -63,7 +66,7 @@ export class Grant {
     return false;
   }
 
-  /** Whether all keys are allowed that begin with these bytes, and all that match them as a pattern. */
+  /** Whether the grant allows every key that starts with these bytes, and every key that matches them as a pattern. */
   allowsKeysLike(
     uses: number,
     bytes: Uint8Array,
@@ -107,7 +110,7 @@ function keyPatternOf(rule: string): KeyPattern {
 /** All grants of a user. A command may run if one of them allows it with all its keys. */
 export class Permissions {
   readonly allowsEverything: boolean;
-  /** A line for each grant, with blanks between its rules. */
+  /** One line per grant, with its rules separated by spaces. */
   readonly text: string;
   readonly encodedText: Uint8Array;
   private readonly grants: readonly Grant[];
@@ -124,7 +127,7 @@ export class Permissions {
     return new Permissions(text.split('\n').map((line) => line.split(' ')));
   }
 
-  /** The grants that allow the act, on some keys at least. */
+  /** The grants that allow the act on at least some keys. */
   grantsFor(act: Act): readonly Grant[] {
     return this.grantsByAct.get(act.name) ?? this.findGrants(act);
   }

@@ -1,6 +1,6 @@
 /**
- * The cold items of one database: those that are on disk instead of in memory. They keep their versions and expiries, and count
- * for the state's hash as they did in memory. Every call is synchronous, and may read the disk.
+ * One database's cold items, which are stored on disk instead of in memory. They keep their versions and expiry times,
+ * and contribute to the state hash as they did in memory. Every call is synchronous and may read from disk.
  */
 import { equalBytes } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
@@ -18,7 +18,9 @@ const SWEEP_RECORDS = 8;
 const TURN_RECORDS = 256;
 const NO_HASH = -1;
 
-/** Items from different shards may have the same version. Their order must not depend on which one a replica stored first. */
+/**
+ * Items from different shards may have the same version. Their order must not depend on which a replica stored first.
+ */
 function inRecordOrder(a: Item, b: Item): number {
   return (
     a.version - b.version ||
@@ -42,10 +44,10 @@ export class ColdItems {
   private readonly views = new Set<FrozenColdItems>();
   private isRetired = false;
   private readonly digest = new Digest();
-  /** The record that was read last: one command may look its key up several times. */
+  /** Caches the last record read, because a command may look up its key several times. */
   private lastHash = NO_HASH;
   private lastItems = NO_ITEMS;
-  /** The hashes that `sweep` visits next, descending, and the cursor with which it does. */
+  /** The hashes that `sweep` visits next, in descending order, and the cursor that they belong to. */
   private sweepHashes: number[] = [];
   private sweepCursor = NO_HASH;
   /** The hash at which `dueInTurn` continues. */
@@ -59,12 +61,15 @@ export class ColdItems {
     return this.records.filter.memoryBytes;
   }
 
-  /** Whether views of these items are being read. */
+  /** Whether any frozen view of these items is being read. */
   get isFrozen(): boolean {
     return this.views.size > 0;
   }
 
-  /** The items with this hash, by version. Of a long value they have only the length, until `withValue`. */
+  /**
+   * The items with this hash, sorted by version. For a long value, only the length is loaded until `withValue` is
+   * called.
+   */
   withHash(hash: number): readonly Item[] {
     if (hash !== this.lastHash) {
       this.lastItems = this.records.read(hash);
@@ -73,7 +78,7 @@ export class ColdItems {
     return this.lastItems;
   }
 
-  /** Completes an item that `withHash` has returned since the last change. */
+  /** Loads the value of an item that `withHash` has returned since the last change. */
   withValue(item: Item): Item {
     return this.records.loadValue(item);
   }
@@ -98,7 +103,10 @@ export class ColdItems {
     if (old !== null) this.replace(hash, old, null);
   }
 
-  /** The items from this hash on, by hash and then by version, as `withHash` returns them. Nothing may change meanwhile. */
+  /**
+   * Yields the items starting at this hash, sorted by hash and then version, in the same form as `withHash`. The items
+   * must not change during the iteration.
+   */
   *from(fromHash: number): Generator<Item, void> {
     const { filter } = this.records;
     for (let at = fromHash; at < END_OF_HASHES; at = filter.pageEnd(at)) {
@@ -106,7 +114,7 @@ export class ColdItems {
     }
   }
 
-  /** As `Table.sweep`, for a few items. Of a long value `into` has only the length. */
+  /** Like `Table.sweep`, but visits only a few items. For a long value, `into` gets only the length. */
   sweep(cursor: number, into: Item, visit: () => void): number {
     const { filter } = this.records;
     const end = filter.pageEnd(cursor);
@@ -122,12 +130,12 @@ export class ColdItems {
     return this.sweepCursor === NO_HASH ? end % END_OF_HASHES : this.sweepCursor;
   }
 
-  /** As `Table.due`, but an item is due only from the next whole second on. */
+  /** Like `Table.due`, but expiry times are rounded up to a whole second. */
   due(nowMs: number, countMax: number): ItemRef[] {
     return this.expiredAmong(this.records.filter.due(nowMs, countMax), nowMs).slice(0, countMax);
   }
 
-  /** As `Table.dueInTurn`. */
+  /** See `Table.dueInTurn`. */
   dueInTurn(nowMs: number): ItemRef[] {
     const hashes = this.records.filter.dueFrom(this.turnHash, nowMs, TURN_RECORDS);
     this.turnHash = hashes.length < TURN_RECORDS ? 0 : (hashes.at(-1) as number) + 1;
@@ -154,7 +162,7 @@ export class ColdItems {
     return view;
   }
 
-  /** Drops the references to what was read last, which may be a long value. */
+  /** Drops the references to the last record read, which may hold a long value. */
   forget(): void {
     this.lastHash = NO_HASH;
     this.lastItems = NO_ITEMS;

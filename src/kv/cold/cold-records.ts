@@ -1,14 +1,16 @@
 /**
- * Cold items as records of a `ColdSpace`, with the filter that knows them. One record has all items with the same hash, which is
- * nearly always one. So a lookup reads the disk once.
+ * Stores cold items as records in a `ColdSpace`, and maintains the filter that tracks them. A record holds all items
+ * with the same hash (almost always a single item), so a lookup needs one disk read.
  *
- *   id hash:             u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length | key | short value or u64 id)…
- *   ids from 2^32 on:    a long value
+ *   id = hash:       u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length
+ *                    | key | short value or u64 id)…
+ *   id >= 2^32:      a long value
  *
- * Long values are apart, so that scans and evictions don't read them. Each write of a record has another stamp, which the filter
- * keeps too: a damaged store may return an older record of the same id, with a correct CRC.
+ * Long values are stored separately, so that scans and evictions don't read them. Each write of a record gets a new
+ * stamp, which is also kept in the filter, because a corrupt store may return an older record with the same id and a
+ * valid CRC.
  *
- * These bytes never outlive the process, so they are no format that has to stay readable.
+ * This data never outlives the process, so the format doesn't have to stay compatible.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import type { ColdSpace } from '../../ports/index.js';
@@ -19,13 +21,13 @@ const SHORT_VALUE_BYTES_MAX = 2048;
 
 export const NO_ITEMS: readonly Item[] = [];
 
-/** These two serve all shards. */
+/** The reader and the writer are shared by all shards. */
 const reader = new ByteReader(EMPTY_BYTES);
 const writer = new ByteWriter(4096);
 
 /** An item as it was read from a record. */
 class ColdItem extends Item {
-  /** Where its value is, if that is long. */
+  /** The id of the record that holds a long value. */
   valueId = 0;
 }
 
@@ -36,7 +38,10 @@ export class ColdRecords {
 
   constructor(private readonly space: ColdSpace) {}
 
-  /** The items with this hash, by version. Of a long value they have only the length, until `loadValue`. */
+  /**
+   * The items with this hash, sorted by version. For a long value, only the length is loaded until `loadValue` is
+   * called.
+   */
   read(hash: number): readonly Item[] {
     const stamp = this.filter.stampOf(hash);
     if (stamp === 0) return NO_ITEMS;
@@ -73,7 +78,10 @@ export class ColdRecords {
     return item;
   }
 
-  /** Replaces the record of a hash; it may have no items. Those of `added` must have their values, and the others be from `read`. */
+  /**
+   * Replaces the record for a hash. `items` may be empty. Items in `added` must have their values loaded, and all other
+   * items must come from `read`.
+   */
   write(hash: number, items: readonly Item[], added: readonly Item[]): void {
     const stamp = (this.lastStamp = (this.lastStamp % STAMP_MAX) + 1);
     let dueMs = Infinity;
@@ -104,7 +112,7 @@ export class ColdRecords {
     return this.nextValueId++;
   }
 
-  /** For an item that `read` has returned. */
+  /** Deletes the separately stored value, if any, of an item returned by `read`. */
   deleteValue(item: Item): void {
     if (hasLongValue(item)) this.space.delete((item as ColdItem).valueId);
   }

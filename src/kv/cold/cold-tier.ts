@@ -1,22 +1,22 @@
 /**
- * What the tables of one shard share for their cold items: the store, and which cold keys were used. None of it is part of the
- * state (docs/decisions/0059-cold-tier.md).
+ * The cold tier data that all of a shard's tables share: the store, and a record of recently used cold keys. None of it
+ * is part of the replicated state (docs/decisions/0059-cold-tier.md).
  *
- * A cold key is wanted back in memory when it is used for the second time within about a thousand uses of cold keys. A key that is
- * read seldom, as by a job that goes through all keys, stays on disk: to move it, and another one out, costs all replicas
- * together as much as ten reads.
+ * A cold key becomes a candidate for promotion to memory when it is used twice within about a thousand cold key
+ * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Promoting it
+ * and demoting another key would cost as much as ten reads, summed over all replicas.
  */
 import type { Counter } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
 
 /** A power of two. */
 const SEEN_SLOTS = 1024;
-/** Keys that one `promote` command names at most. */
+/** The maximum number of keys in one `promote` command. */
 export const PROMOTE_COUNT_MAX = 256;
 
 export interface ColdTierDeps {
   readonly store: ColdStore;
-  /** The node's metrics; absent in a state machine that belongs to no node. */
+  /** The node's metrics. Absent if the state machine runs without a node. */
   readonly counters?: Readonly<Record<'hits' | 'demoted' | 'promoted', Counter>>;
 }
 
@@ -27,7 +27,7 @@ export class ColdTier {
 
   constructor(
     readonly deps: ColdTierDeps,
-    /** Only the lookups of read commands are uses. */
+    /** Only lookups by read commands count as uses. */
     private readonly state: { readonly isReading: boolean },
   ) {}
 
@@ -35,19 +35,19 @@ export class ColdTier {
     return this.seen?.byteLength ?? 0;
   }
 
-  /** Whether `takeWanted` has any. */
+  /** Whether `takeWanted` would return any hashes. */
   get hasWanted(): boolean {
     return this.wanted.size > 0;
   }
 
-  /** A lookup has found a cold item. */
+  /** Called when a lookup finds a cold item. */
   onFound(hash: number): void {
     if (!this.state.isReading) return;
     this.deps.counters?.hits.inc();
     this.onUse(hash);
   }
 
-  /** A cold item is read or overwritten. */
+  /** Called when a cold item is read or overwritten. */
   onUse(hash: number): void {
     const seen = (this.seen ??= new Uint32Array(SEEN_SLOTS));
     const slot = hash & (SEEN_SLOTS - 1);
@@ -55,7 +55,7 @@ export class ColdTier {
     else if (this.wanted.size < PROMOTE_COUNT_MAX) this.wanted.add(hash);
   }
 
-  /** The hashes of the keys that were wanted back since the last call. */
+  /** The hashes of the keys that became candidates for promotion since the last call. */
   takeWanted(): number[] {
     const hashes = [...this.wanted];
     this.wanted.clear();

@@ -1,19 +1,22 @@
 /**
- * Knows which hashes have a record on disk, so that a lookup of an absent key doesn't read it. It is a cuckoo filter (Fan,
- * Andersen, Kaminsky and Mitzenmacher): a fingerprint stands in one of two buckets of four slots, and a new one may push others
- * to their second bucket.
+ * Tracks which hashes have a record on disk, so that looking up a missing key needs no disk read. This is a cuckoo
+ * filter (Fan, Andersen, Kaminsky and Mitzenmacher): each fingerprint is stored in one of two four-slot buckets, and an
+ * insert may move other fingerprints to their alternate bucket.
  *
- * The fingerprint is the key's whole 32-bit hash. That takes two bytes more than usual, and has three uses. A shard with a
- * million cold keys reads its disk for one in 4,000 absent keys. The filter grows and shrinks without reading the disk: it has
- * pages, each for a range of hashes, and a page that is full is split. And it can list its hashes in order, which scans need.
+ * The fingerprint is the key's full 32-bit hash. That costs two more bytes than usual, but has three benefits:
  *
- * With each hash it keeps a stamp of the record, and the second in which the record's first item expires. The layout is not
- * part of the state: replicas may have other pages for the same hashes.
+ * - A shard with a million cold keys reads from disk for only one in 4,000 missing keys.
+ * - The filter can grow and shrink without disk reads. It consists of pages that each cover a range of hashes, and a
+ *   full page is split.
+ * - The filter can list its hashes in order, which scans need.
+ *
+ * With each hash, the filter stores the record's stamp and the second in which the record's first item expires. The
+ * layout isn't part of the replicated state, so replicas may divide the same hashes into different pages.
  */
 
-/** Hashes are below this. */
+/** The exclusive upper bound for hashes. */
 export const END_OF_HASHES = 2 ** 32;
-/** Stamps are from 1 to this. */
+/** Stamps range from 1 to this value. */
 export const STAMP_MAX = 0xffff;
 
 const BUCKET_BITS = 8;
@@ -21,14 +24,14 @@ const BUCKET_SLOTS = 4;
 const PAGE_SLOTS = BUCKET_SLOTS << BUCKET_BITS;
 /** With this many moves a page fills to about 95 %. */
 const KICKS_MAX = 128;
-/** Two neighbours with at most this many hashes together become one page. */
+/** Two adjacent pages are merged when they hold at most this many hashes in total. */
 const MERGE_COUNT_MAX = PAGE_SLOTS / 2;
 const SECONDS_MAX = 2 ** 32 - 1;
 
 interface Entry {
   hash: number;
   stamp: number;
-  /** 0: never. */
+  /** 0 means never. */
   dueSeconds: number;
 }
 
@@ -50,7 +53,10 @@ class FilterPage {
     return slot >= 0 ? slot : this.slotIn(secondBucket(hash), hash);
   }
 
-  /** Adds an absent hash. Returns false when the page is full: `entry` then has one that is left without a slot. */
+  /**
+   * Adds a hash that isn't in the page yet. Returns false if the page is full, and leaves the entry that got no slot in
+   * `entry`.
+   */
   add(entry: Entry): boolean {
     let bucket = firstBucket(entry.hash);
     let slot = this.freeSlotIn(bucket);
@@ -114,7 +120,7 @@ class FilterPage {
   }
 }
 
-/** A bucket is given by its first slot. */
+/** A bucket is identified by its first slot. */
 function firstBucket(hash: number): number {
   return (hash & ((1 << BUCKET_BITS) - 1)) * BUCKET_SLOTS;
 }
@@ -124,7 +130,7 @@ function secondBucket(hash: number): number {
 }
 
 export class CuckooFilter {
-  /** By `firstHash`, which is 0 for the first. */
+  /** Sorted by `firstHash`, which is 0 for the first page. */
   private readonly pages = [new FilterPage(0)];
   private leastSeconds = Infinity;
 
@@ -142,7 +148,7 @@ export class CuckooFilter {
     return slot < 0 ? 0 : (page.stamps[slot] as number);
   }
 
-  /** Adds the hash, or changes what is kept with it. `dueMs` is rounded up to a second; Infinity: never. */
+  /** Adds the hash, or updates its stamp and due time. `dueMs` is rounded up to a second, and Infinity means never. */
   set(hash: number, stamp: number, dueMs: number): void {
     const dueSeconds = dueMs === Infinity ? 0 : Math.min(SECONDS_MAX, Math.ceil(dueMs / 1000));
     if (dueSeconds !== 0) this.leastSeconds = Math.min(this.leastSeconds, dueSeconds);
@@ -159,12 +165,12 @@ export class CuckooFilter {
     if (!this.merge(index)) this.merge(index - 1);
   }
 
-  /** The first hash behind the page that has this one. */
+  /** The first hash after the page that covers this hash. */
   pageEnd(hash: number): number {
     return this.pages[this.indexOf(hash) + 1]?.firstHash ?? END_OF_HASHES;
   }
 
-  /** The hashes from `from` up to, and without, `end`, ascending. Costs the pages that they are in. */
+  /** The hashes in `[from, end)`, in ascending order. The cost is proportional to the number of pages in that range. */
   hashesIn(from: number, end: number): Uint32Array {
     const found: number[] = [];
     for (let index = this.indexOf(from); (this.pages[index]?.firstHash ?? end) < end; index++) {
@@ -182,7 +188,7 @@ export class CuckooFilter {
     return this.leastSeconds * 1000;
   }
 
-  /** At most `countMax` hashes whose records are due at `nowMs`. Looks into `countMax` pages at most. */
+  /** Returns up to `countMax` hashes whose records are due at `nowMs`. Searches at most `countMax` pages. */
   due(nowMs: number, countMax: number): number[] {
     const found: number[] = [];
     if (this.nextDueMs > nowMs) return found;
@@ -197,7 +203,7 @@ export class CuckooFilter {
     return found;
   }
 
-  /** The lowest `countMax` hashes from `from` on whose records are due at `nowMs`, ascending. */
+  /** The lowest `countMax` hashes, starting at `from`, whose records are due at `nowMs`, in ascending order. */
   dueFrom(from: number, nowMs: number, countMax: number): number[] {
     const found: number[] = [];
     const nowSeconds = Math.floor(nowMs / 1000);
@@ -222,7 +228,7 @@ export class CuckooFilter {
     for (const each of entries) this.setEntry(each);
   }
 
-  /** Joins the page with the next one, if they have few hashes. */
+  /** Merges the page with the next page if they hold few enough hashes. */
   private merge(index: number): boolean {
     if (index < 0 || index + 1 >= this.pages.length) return false;
     const next = this.pageAt(index + 1);

@@ -1,7 +1,7 @@
 /**
- * A view of cold items as they were at one moment, for a checkpoint or a verification. It goes through the hashes in order.
- * Before a record changes that it has not passed, the record is copied to a space of the view's own. So a view that is read
- * slowly takes disk, and next to no memory.
+ * A point-in-time view of cold items, for a checkpoint or a verification. It iterates over the hashes in order. Before
+ * a record that the view hasn't reached yet changes, the record is copied to the view's own `ColdSpace`. A view that is
+ * read slowly therefore uses disk space, but almost no memory.
  */
 import type { ColdStore } from '../../ports/index.js';
 import type { Item } from '../table/item.js';
@@ -13,24 +13,24 @@ export class FrozenColdItems implements FrozenItems {
   readonly garbageShare = 0;
   isCutOff = false;
   private isOver = false;
-  /** The records that have changed, as they were. An empty one stands for a record that didn't exist. */
+  /** The original contents of the records that have changed. An empty record means that the record didn't exist. */
   private saved: ColdRecords | null = null;
-  /** The records of all lower hashes are read. */
+  /** The records for all lower hashes have been read. */
   private cursor = 0;
   /** The hashes to read next, descending, and the end of their range. */
   private hashes: number[] = [];
   private rangeEnd = 0;
-  /** What is left of the record that was read last. */
+  /** The remaining items of the last record read. */
   private items: Item[] = [];
 
   constructor(
     private readonly live: ColdRecords,
     private readonly store: ColdStore,
-    /** The view was read to its end, released, or cut off. */
+    /** Called when the view has been fully read, released or cut off. */
     private readonly onOver: (view: FrozenColdItems) => void,
   ) {}
 
-  /** To be called before the record of this hash changes; `items` are those that it has now. */
+  /** Call before the record for this hash changes. `items` are the record's current items. */
   beforeChange(hash: number, items: readonly Item[]): void {
     if (hash < this.cursor) return;
     const saved = (this.saved ??= new ColdRecords(this.store.createSpace()));
@@ -63,13 +63,15 @@ export class FrozenColdItems implements FrozenItems {
     this.onOver(this);
   }
 
-  /** The table is closed: `isCutOff` tells the reader that the view is incomplete. */
+  /** Called when the table is closed. The reader can see from `isCutOff` that the view is incomplete. */
   cutOff(): void {
     this.isCutOff = true;
     this.release();
   }
 
-  /** A record of the frozen moment is either unchanged, and so in the live filter, or saved. */
+  /**
+   * Every record that existed at the freeze is either unchanged, and so still in the live filter, or has been saved.
+   */
   private listNextRange(): void {
     const from = this.rangeEnd;
     const end = Math.min(this.live.filter.pageEnd(from), this.saved?.filter.pageEnd(from) ?? END_OF_HASHES);

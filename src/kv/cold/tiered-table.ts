@@ -1,9 +1,9 @@
 /**
- * A table whose items are either in memory or on disk. Commands use it as any other table, so each of them works on cold keys.
- * A shard without a cold tier has no such table, and pays nothing for it.
+ * A table whose items are either in memory or on disk. Commands use it like any other table, so every command works on
+ * cold keys. A shard without a cold tier doesn't use this class, and has no overhead from it.
  *
- * Invariants: a key is in at most one of the two tiers; a lookup moves nothing; `put` stores an item in the tier that
- * `Item.isCold` names.
+ * Invariants: a key is in at most one of the two tiers; a lookup never moves an item; `put` stores an item in the tier
+ * selected by `Item.isCold`.
  */
 import { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef, Table } from '../table/table.js';
@@ -14,7 +14,7 @@ import { END_OF_HASHES } from './cuckoo-filter.js';
 
 export class TieredTable implements Table {
   cold: ColdItems;
-  /** Cold items that were cleared while views of them are read. */
+  /** Cold items that were cleared but still have open views. */
   private cleared: ColdItems[] = [];
   private readonly hotItem = new Item();
 
@@ -194,7 +194,7 @@ export class TieredTable implements Table {
     return this.hot.sweep(cursor, into, visit);
   }
 
-  /** A view of the items in memory only; `cold` has one of its own. */
+  /** A view of only the items in memory. `cold` provides a separate view. */
   freeze(): FrozenItems {
     return this.hot.freeze();
   }
@@ -217,7 +217,9 @@ export class TieredTable implements Table {
     return this.hot.compact(itemsMax);
   }
 
-  /** The item may point to the bytes of the one in memory that it replaces, so it is copied before that is removed. */
+  /**
+   * The item may point into the bytes of the in-memory item that it replaces, so copy it before removing the old item.
+   */
   private putCold(item: Item): void {
     const { hot, hotItem } = this;
     this.cold.put(item);

@@ -1,4 +1,4 @@
-/** A command's arguments, and how words and numbers are read from them. */
+/** A command's arguments, and helpers that parse them as words and numbers. */
 import { copyBytes, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 
 /** Argument `index` is `bytes[start(index), end(index))`. Argument 0 is the command's name, which `count` includes. */
@@ -9,7 +9,7 @@ export interface Arguments {
   end(index: number): number;
 }
 
-/** Arguments of one command. */
+/** The maximum number of arguments in a command. */
 export const ARGUMENTS_MAX = 1024 * 1024;
 const KEPT_ARGUMENTS_MAX = 64;
 const LENGTH_BYTES = 4;
@@ -40,7 +40,7 @@ export class EncodedArguments implements Arguments {
     return this;
   }
 
-  // An argument past the last one is empty. Positions left from earlier commands would differ between replicas.
+  // An argument past the end is empty. Stale positions from earlier commands would differ between replicas.
 
   start(index: number): number {
     return index > 0 && index < this.count
@@ -59,7 +59,7 @@ export class EncodedArguments implements Arguments {
   }
 }
 
-/** The arguments from `first` on, as a command of their own. */
+/** The arguments starting at `first`, viewed as a separate command. */
 export function argumentsFrom(args: Arguments, first: number): Arguments {
   return {
     bytes: args.bytes,
@@ -70,8 +70,9 @@ export function argumentsFrom(args: Arguments, first: number): Arguments {
 }
 
 /**
- * Rejects a command for its arguments. It must depend on nothing else, and be thrown before the command changes anything.
- * It doesn't extend `Error`, since capturing a stack trace would cost more than running the command.
+ * Rejects a command because of its arguments. The error must depend only on the arguments, and must be thrown before
+ * the command changes anything. It doesn't extend `Error`, since capturing a stack trace would cost more than running
+ * the command.
  */
 export class ArgumentError {
   /** `text` is Redis' reply and starts with the error code. Each character is one byte. */
@@ -93,7 +94,7 @@ export function reject(text: string): never {
 // Words.
 
 const STAR = 42;
-/** A function call takes only so many arguments. */
+/** Text is converted in pieces, because the number of arguments in a function call is limited. */
 const TEXT_PIECE_BYTES = 4096;
 /** Matching one key of 64 KiB against a longer pattern would take too long for one step. */
 export const PATTERN_BYTES_MAX = 1024;
@@ -112,7 +113,7 @@ export function isWord(args: Arguments, index: number, word: string): boolean {
   return true;
 }
 
-/** Which of the lower-case `words` argument `index` is, in any case; undefined for none. */
+/** Returns the word in `words` (lowercase) that matches argument `index`, ignoring case, or undefined. */
 export function wordAt<Word extends string>(
   args: Arguments,
   index: number,
@@ -133,11 +134,13 @@ export function lower(byte: number): number {
   return byte >= 65 && byte <= 90 ? byte | 32 : byte;
 }
 
-/** Argument `index` with one character per byte, cut at `bytesMax`. For names and error texts. */
+/**
+ * Argument `index` as a string with one character per byte, truncated to `bytesMax`. Used for names and error messages.
+ */
 export function textOf(args: Arguments, index: number, bytesMax = 128): string {
   const start = args.start(index);
   const end = Math.min(args.end(index), start + bytesMax);
-  // A string that grows by one character at a time is a chain of as many objects, which the collector has to copy.
+  // Appending one character at a time would build a rope with one object per character, which the GC has to copy.
   let text = '';
   for (let at = start; at < end; at += TEXT_PIECE_BYTES) {
     const piece = args.bytes.subarray(at, Math.min(end, at + TEXT_PIECE_BYTES));
@@ -157,8 +160,8 @@ export function patternAt(args: Arguments, index: number): Uint8Array | null {
   return end - start === 1 && args.bytes[start] === STAR ? null : copyBytes(args.bytes, start, end);
 }
 
-// Integers, as strict as Redis': no spaces, no `+`, no leading zeros, no `-0`. Up to 15 digits they are numbers, so that
-// typical counters allocate nothing.
+// Integers are parsed as strictly as in Redis: no spaces, no `+`, no leading zeros, no `-0`. Integers of up to 15
+// digits are returned as numbers instead of bigints, so that typical counters allocate nothing.
 
 const ZERO = 0x30;
 const MINUS = 0x2d;
@@ -177,12 +180,12 @@ export function int64At(args: Arguments, index: number, errorText = NOT_AN_INTEG
   return parseInt64(args.bytes, args.start(index), args.end(index)) ?? reject(errorText);
 }
 
-/** As `int64At`. Beyond 2^53 the number is rounded, and only good for comparisons. */
+/** Like `int64At`, but values beyond 2^53 are rounded, so they are only suitable for comparisons. */
 export function integerAt(args: Arguments, index: number, errorText = NOT_AN_INTEGER): number {
   return Number(int64At(args, index, errorText));
 }
 
-/** As `parseInt64`, but rounded beyond 2^53, and NaN if the bytes are not a 64-bit integer. */
+/** Like `parseInt64`, but rounds values beyond 2^53, and returns NaN if the bytes aren't a 64-bit integer. */
 export function parseInteger(bytes: Uint8Array, start: number, end: number): number {
   return Number(parseInt64(bytes, start, end) ?? NaN);
 }
@@ -194,7 +197,7 @@ export function parseInt64(bytes: Uint8Array, start: number, end: number): numbe
   const digits = end - digitsAt;
   if (digits === 0 || end - start > INT64_TEXT_BYTES_MAX) return null;
   if (bytes[digitsAt] === ZERO && (digits > 1 || negative)) return null;
-  // Two halves, each exact as a number.
+  // Parse two parts that each fit exactly in a number.
   const split = Math.max(digitsAt, end - NUMBER_DIGITS_MAX);
   const high = parseDigits(bytes, digitsAt, split);
   const low = parseDigits(bytes, split, end);

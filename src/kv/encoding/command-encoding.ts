@@ -37,25 +37,28 @@
 import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
-/** These numbers are on disk, so never reuse one. Reads are below 64, writes from 64 on, internal commands from 192 on. */
+/**
+ * These numbers are stored on disk, so never reuse one. Reads are below 64, writes start at 64, and internal commands
+ * start at 192.
+ */
 export const Op = {
-  /** A command of the registry that only reads. */
+  /** A read-only command from the registry. */
   callRead: 1,
-  /** As `transaction`, of reads alone. */
+  /** Like `transaction`, but contains only reads. */
   readTransaction: 25,
-  /** As `eval`, of a script that may only read. */
+  /** Like `eval`, but for a read-only script. */
   evalRead: 26,
-  /** bytes: events of the change feed. Only outside the log. */
+  /** bytes: change feed events. Never written to the log. */
   changes: 27,
-  /** bytes: the next keys of a hand-over. Only outside the log. */
+  /** bytes: the next keys of a hand-over. Never written to the log. */
   readBatch: 28,
   /** bytes: see requests/route-status.ts. */
   routeStatus: 29,
-  /** These three: see transaction-encoding.ts. */
+  /** For the next three ops, see transaction-encoding.ts. */
   readPart: 30,
   validate: 31,
   readWithGuests: 32,
-  /** A command of the registry that may write. */
+  /** A command from the registry that may write. */
   call: 64,
   /** nil if a watched key has changed, else an array with the result of each command. */
   transaction: 78,
@@ -63,13 +66,13 @@ export const Op = {
   eval: 79,
   /** See transaction-encoding.ts. */
   withGuests: 80,
-  /** int: 1 if the shard has the script now, 0 if it has no room or no text for it. */
+  /** int: 1 if the script is now stored, 0 if the script table is full or the script's text is missing. */
   storeScript: 92,
   /** int: items dropped. */
   reap: 192,
   /** int: items dropped. */
   evict: 194,
-  /** int: the version of the budget in force. */
+  /** int: the version of the current budget. */
   setBudget: 195,
   /** int: the index of the entry. */
   mark: 200,
@@ -77,31 +80,34 @@ export const Op = {
   raiseVersion: 202,
   /** int: the index of the entry. */
   recovered: 204,
-  /** int: the version of the rules in force. */
+  /** int: the version of the current rules. */
   setRules: 206,
   scanForRules: 207,
   /** int: items dropped. */
   evictForRules: 208,
-  /** These five: see transaction-encoding.ts. */
+  /** For the next five ops, see transaction-encoding.ts. */
   prepare: 210,
   decide: 211,
   finish: 212,
   resolveTransaction: 213,
   forget: 214,
-  /** int: the version of the mode in force. */
+  /** int: the version of the current mode. */
   setReadOnly: 220,
   /** int: items dropped. */
   demote: 230,
-  /** int: items that came back into memory. */
+  /** int: items moved back into memory. */
   promote: 231,
   /** OK. The shard's next versions are above the given one. */
   skipVersions: 232,
-  /** These four: see hand-over-encoding.ts. */
+  /** For the next four ops, see hand-over-encoding.ts. */
   setOwnership: 240,
   seal: 241,
   receive: 242,
   dropStrays: 243,
-  /** The kept reply of the write with the same session and sequence, or else the error `notApplied`, which is then kept. */
+  /**
+   * The stored reply to the write with the same session and sequence. If there is none, stores and returns the error
+   * `notApplied`.
+   */
   resolve: 244,
   /** int: pops settled. */
   settle: 245,
@@ -130,27 +136,29 @@ export function isScript(op: number): boolean {
   return op === Op.eval || op === Op.evalRead;
 }
 
-/** As many as Redis has by default. */
+/** The same as the Redis default. */
 export const DATABASE_COUNT = 16;
 export const KEY_BYTES_MAX = 65_535;
 /**
- * The longest value that `apply` accepts. It decides results, so it is a constant. The setting `limits.valueBytesMax` is
- * checked where requests arrive, and may differ from node to node.
+ * The longest value that `apply` accepts. It affects command results, so it must be a constant. The
+ * `limits.valueBytesMax` setting is checked by the node that receives a request, and may differ between nodes.
  */
 export const APPLY_VALUE_BYTES_MAX = 512 * 1024 * 1024;
 /**
- * The longest value that a command such as APPEND or SETRANGE builds. It must still fit into a result between nodes, or a few
- * bytes of SETRANGE could make a value that nobody can read.
+ * The longest value that a command such as APPEND or SETRANGE can build. The value must fit in a result sent between
+ * nodes. Otherwise a tiny SETRANGE could create a value that can't be read.
  */
 export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
 
 // The header.
 
 /**
- * Bits of the flags in a header; all others are malformed. `withVersion`, for a command with one key, turns the result into
- * `array(2) [result, int version]`, with version 0 for an absent key. An error stays as it is. `nodeSession` says
- * that the session is a node's own. A node settles its pops, and may use room that clients may not. `batch` marks a
- * transaction of an import or a restore, whose keys needn't stay in one shard.
+ * The header's flag bits. Any other bit makes the request malformed.
+ *
+ * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
+ *   a missing key. Errors are returned unchanged.
+ * - `nodeSession`: the session belongs to a node. A node settles its pops, and may use capacity that clients can't.
+ * - `batch`: the transaction is part of an import or a restore, so its keys don't have to stay in one shard.
  */
 export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16 } as const;
 const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession | HeaderFlag.batch;
@@ -158,7 +166,7 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
 const ROUTE_TAG_AT = 3;
-/** The route tag of a new shard. It never comes back. */
+/** A new shard's route tag. A shard never returns to this tag. */
 export const FIRST_ROUTE_TAG = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
@@ -249,7 +257,7 @@ export function expectEnd(reader: ByteReader): void {
 
 // Calls.
 
-/** What the encoding needs of a `Command`. */
+/** The fields of a `Command` that the encoding needs. */
 interface CallTarget {
   readonly id: number;
   readonly isWrite: boolean;
@@ -288,7 +296,10 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 
 export const SESSION_FIELDS_BYTES = 36;
 
-/** Identifies a session by all three fields. It ends `lifetimeMs` after `grantedMs`, by the time of a shard's log. */
+/**
+ * All three fields together identify a session. It expires `lifetimeMs` after `grantedMs`, measured in the shard's log
+ * time.
+ */
 export interface SessionGrant {
   /** A safe integer; never 0. */
   readonly session: number;
@@ -298,9 +309,9 @@ export interface SessionGrant {
 }
 
 export interface SessionFields extends SessionGrant {
-  /** Number of this write among the session's; from 1 on. */
+  /** The write's number within the session, starting at 1. */
   readonly sequence: number;
-  /** Below this sequence the client waits for no more answers from this shard. At most `sequence`. */
+  /** The client no longer waits for this shard's replies to lower sequences. At most `sequence`. */
   readonly lowestUnanswered: number;
 }
 
@@ -369,19 +380,19 @@ export function hasSession(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.session) !== 0;
 }
 
-// Transactions. Their commands have no flags: only the transaction itself has a session.
+// Transactions. Nested commands have no flags, because only the transaction itself has a session.
 
 /** u8 database | u64 version. */
 const WATCHED_FIXED_BYTES = 9;
-/** Each command follows its u32 length. */
+/** Each nested command is prefixed with its u32 length. */
 export const NESTED_LENGTH_BYTES = 4;
 /**
- * The first watched key may have this database and no bytes. Its version is then a writer's token, which is compared with the
- * writer of a read-only shard (docs/decisions/0057-read-only-cluster.md).
+ * The first watched key may be an empty key in this pseudo-database. Its version field then holds a writer token, which
+ * is compared with the writer of a read-only shard (docs/decisions/0057-read-only-cluster.md).
  */
 export const WRITER_DATABASE = 255;
 
-/** A longer transaction is refused by the front ends, since it would hold up all other shards of the replicas. */
+/** The front ends reject longer transactions, which would block all other shards on the replicas' nodes. */
 export const TRANSACTION_COMMANDS_MAX = 10_000;
 
 /** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */
@@ -409,7 +420,10 @@ export function putWriter(w: ByteWriter, writer: number): void {
   putWatchedKey(w, WRITER_DATABASE, writer, EMPTY_BYTES);
 }
 
-/** Whether the command `bytes[start, end)` is a write that a read-only cluster refuses: neither internal, nor of a writer. */
+/**
+ * Whether the command `bytes[start, end)` is a write that a read-only cluster rejects, meaning that it isn't internal
+ * and has no writer token.
+ */
 export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
   if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap;
@@ -417,15 +431,15 @@ export function isClientWrite(bytes: Uint8Array, start: number, end: number): bo
   return at + 4 >= end || readU32(bytes, at) === 0 || bytes[at + 4] !== WRITER_DATABASE;
 }
 
-/** To be followed by the commands (`appendCommand`) and `finishTransaction`, which gets the returned position. */
+/** Append the commands next (`appendCommand`), and then pass the returned position to `finishTransaction`. */
 export function beginNestedCommands(w: ByteWriter): number {
   w.u32(0);
   return w.length;
 }
 
 /**
- * Ends the transaction that began at `start`, with `count` commands from `commandsAt` on. `isRead`: all of them are
- * reads.
+ * Finishes the transaction that begins at `start` and has `count` commands starting at `commandsAt`. Set `isRead` if
+ * all commands are reads.
  */
 export function finishTransaction(
   w: ByteWriter,
@@ -439,8 +453,8 @@ export function finishTransaction(
 }
 
 /**
- * The position of the first nested command's length in the transaction `bytes[start, end)`, which may be malformed: then
- * it is `end`.
+ * The position of the first nested command's length in the transaction `bytes[start, end)`. Returns `end` if the
+ * transaction is malformed.
  */
 export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number): number {
   let at = operandsAt(bytes, start);
@@ -454,13 +468,16 @@ export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number):
   return watched === 0 && at + 4 <= end ? at + 4 : end;
 }
 
-// Scripts (docs/decisions/0041-scripts.md). Without its text, a script must be stored in the shard, or come with its text
-// elsewhere in the same transaction. The ACL rules are left out if the script's user may do everything.
+// Scripts (docs/decisions/0041-scripts.md). A script sent without its text must either be stored in the shard, or
+// appear with its text elsewhere in the same transaction. The ACL rules are omitted if the script's user has all
+// permissions.
 
 const DIGEST_BYTES = 20;
 
 export interface Script {
-  /** The SHA-1 digest of the text, as 20 characters that are bytes. A shard uses it as a name, and doesn't verify it. */
+  /**
+   * The SHA-1 digest of the text, as 20 characters of one byte each. A shard uses it as a name and doesn't verify it.
+   */
   readonly digest: string;
   readonly text: Uint8Array;
 }
@@ -530,7 +547,10 @@ const COORDINATOR_OPS: readonly number[] = [
   Op.raiseVersion,
 ];
 
-/** Whether the coordinator sends this op for a hand-over. No client can, so it also runs while clients are refused. */
+/**
+ * Whether the coordinator sends this op during a hand-over. Clients can't send these ops, so they also run while client
+ * requests are rejected.
+ */
 export function isCoordinatorOp(op: number): boolean {
   return COORDINATOR_OPS.includes(op);
 }

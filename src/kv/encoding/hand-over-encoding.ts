@@ -27,10 +27,10 @@ import {
 import { beginCommand, DATABASE_COUNT, malformed, Op, readKey } from './command-encoding.js';
 import { Tag } from './result.js';
 
-/** Counts the keys that change their shard. */
+/** Counts the keys that move to another shard. */
 export class Tally {
   readonly keys: number[] = new Array<number>(DATABASE_COUNT).fill(0);
-  /** Modulo 2^32. It shows a copy that has missed a change. */
+  /** Modulo 2^32. Used to detect a copy that missed a change. */
   versionSum = 0;
 
   get keyCount(): number {
@@ -70,12 +70,15 @@ export class Tally {
   }
 }
 
-/** From a source: its state when it was sealed. To a shard: what it must continue above, and the keys that it gives away. */
+/**
+ * When sent by a source, this is its state at the time it was sealed. When sent to a shard, it holds the version and
+ * timestamp that the shard must continue above, and the tally of the keys that the shard gives up.
+ */
 export interface Summary {
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly tally: Tally;
-  /** A target adds them to its own. */
+  /** A target merges these links into its own. */
   readonly links: readonly LinkedKeys[];
 }
 
@@ -89,14 +92,14 @@ export function putSummary(w: ByteWriter, { lastVersion, timestampMs, tally, lin
 /** @throws ShortBytesError */
 export function readSummary(r: ByteReader): Summary {
   const [lastVersion, timestampMs] = [r.u64(), r.u64()];
-  // Half of the safe integers are left for what follows.
+  // Leave half of the safe integer range for later versions and timestamps.
   if (Math.max(lastVersion, timestampMs) > 2 ** 52) throw malformed('summary of a hand-over');
   return { lastVersion, timestampMs, tally: Tally.read(r), links: readLinks(r) };
 }
 
 // Records.
 
-/** `newTrees` begins a large collection, and `editTrees` changes the one that the target has. */
+/** `newTrees` starts a large collection, and `editTrees` modifies the target's existing copy. */
 export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3 } as const;
 export const RECORD_LENGTH_BYTES = 4;
 
@@ -123,20 +126,20 @@ export function forEachRecord(
 
 // Commands.
 
-/** It never lowers a shard's epoch, so it may be late or repeated. */
+/** This command never lowers a shard's epoch, so a delayed or duplicate delivery is harmless. */
 export function encodeSetOwnership(w: ByteWriter, ownership: Ownership): void {
   beginCommand(w, Op.setOwnership);
   putOwnership(w, ownership);
 }
 
 export interface OwnershipStatus {
-  /** The epoch in force. */
+  /** The current epoch. */
   readonly epoch: MapVersion;
   /** Whether the shard still has strays to drop. */
   readonly isDropping: boolean;
-  /** The number of sessions with unsettled pops, and of transactions across shards that haven't ended. */
+  /** The number of sessions with unsettled pops, plus the number of unfinished cross-shard transactions. */
   readonly unsettledCount: number;
-  /** Whether the shard owns the keys that the command named, whatever its epoch was. */
+  /** Whether the shard owns the keys that the command specified, regardless of the command's epoch. */
   readonly hasSameKeys: boolean;
 }
 
@@ -152,8 +155,9 @@ export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null 
 }
 
 /**
- * @param token That of the last batch, which acknowledges it; 0 for the first.
- * @param copyBytesMax About how much to send of keys that haven't been sent yet. Changes of the others come on top.
+ * @param token The previous batch's token, which acknowledges that batch. 0 for the first request.
+ * @param copyBytesMax The approximate limit for keys that are sent for the first time. Changes to keys that were
+ *   already sent don't count toward it.
  */
 export function encodeReadBatch(w: ByteWriter, epoch: MapVersion, token: number, copyBytesMax: number): void {
   beginCommand(w, Op.readBatch);
@@ -162,7 +166,10 @@ export function encodeReadBatch(w: ByteWriter, epoch: MapVersion, token: number,
   w.u32(copyBytesMax);
 }
 
-/** `behind`: every key has been sent once, but changes are left. `caughtUp`: none is. `complete`: and the shard is sealed. */
+/**
+ * `behind`: every key has been sent once, but changes are pending. `caughtUp`: no changes are pending. `complete`: no
+ * changes are pending and the shard is sealed.
+ */
 export const BatchState = { copying: 0, behind: 1, caughtUp: 2, complete: 3 } as const;
 export const BATCH_RATIO_MAX = 0xffff;
 
@@ -190,7 +197,7 @@ export function readBatch(result: Uint8Array): Batch | null {
   return { ...head, ratio, summary, records: r.view(r.remaining) };
 }
 
-/** @param maySeparate The shard is sealed even if that separates linked keys. */
+/** @param maySeparate Seal the shard even if the hand-over separates linked keys. */
 export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false): void {
   beginCommand(w, Op.seal);
   w.u64(epoch);
@@ -200,8 +207,8 @@ export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false
 /**
  * The caller appends the records.
  *
- * @param number Counts the commands that this shard gets in the attempt, from 0.
- * @param last Makes it the last one, which seals the shard.
+ * @param number The command's position, starting at 0, among those sent to this shard in this attempt.
+ * @param last If not null, this is the last command, which seals the shard.
  */
 export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, last: Summary | null): void {
   beginCommand(w, Op.receive);

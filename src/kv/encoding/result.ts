@@ -55,23 +55,23 @@ export const KvError = {
   wrongType: 3,
   malformed: 4,
   tooLarge: 5,
-  /** Any error that has no number of its own. Its text follows. */
+  /** Any error without a dedicated number. Its text follows. */
   other: 6,
   /** The value, or the amount to add, is not a decimal number. */
   notFloat: 7,
   /** The sum is infinite. */
   infinite: 8,
-  /** The session has ended, or must not begin. Not applied. */
+  /** The session has expired, or isn't allowed to start. Not applied. */
   sessionExpired: 9,
   /** There are too many sessions, or too many replies kept for this one. Not applied. */
   sessionsFull: 10,
-  /** The client reported that it no longer waits for this write. Whether it was applied is not known any more. */
+  /** The client reported that it no longer waits for this write. It's no longer known whether the write was applied. */
   sequenceAnswered: 11,
-  /** The write was applied before, but there was no room to keep its reply. */
+  /** The write was applied earlier, but there was no space to store its reply. */
   replyNotKept: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
   notServedYet: 13,
-  /** The results of a transaction are too long together. A write was applied all the same, a read was not run. */
+  /** A transaction's combined results are too large. A write transaction was still applied; a read wasn't run. */
   transactionTooLarge: 14,
   /** The value would grow beyond the limit. */
   stringTooLong: 17,
@@ -80,42 +80,42 @@ export const KvError = {
   noSuchKey: 21,
   /** The value would not fit into the shard's budget. Not applied. */
   outOfMemory: 22,
-  /** The request exceeded its budget of steps. Not applied. */
+  /** The request exceeded its step budget. Not applied. */
   tooMuchWork: 23,
   /** The eviction policy doesn't count how often keys are used. */
   frequencyNotCounted: 24,
-  /** Nobody knows when a key was used last. */
+  /** The time of a key's last access isn't tracked. */
   idleTimeNotMeasured: 25,
-  /** The request exceeded its budget of memory. Not applied. */
+  /** The request exceeded its memory budget. Not applied. */
   tooMuchMemory: 26,
-  /** The request exceeded a budget that was reduced because of the requests before it (kv/work-budget.ts). Not applied. */
+  /** The request exceeded a budget that was reduced because of earlier requests (kv/work-budget.ts). Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,
   /** The request has the digest of a script that the shard doesn't store. Not applied. */
   scriptMissing: 29,
-  /** The write would take its key's prefix above the memory limit of a rule. Not applied. */
+  /** The write would exceed the memory limit of a prefix rule. Not applied. */
   prefixFull: 30,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw, and an operator turned it into this error (`quorate shard skip`). Not applied. */
   skipped: 58,
-  /** The write takes something, and there is no room to keep its reply. Not applied. */
+  /** The write removes and returns data, and there is no space to store its reply. Not applied. */
   repliesFull: 65,
   /** No write with this sequence has taken effect, and none ever will. */
   notApplied: 66,
-  /** From the gateway: a hand-over has put the keys of a request that needs one shard into several. Not applied. */
+  /** Returned by the gateway when the request needs a single shard, but a hand-over has split its keys. Not applied. */
   severalShards: 80,
-  /** A transaction across shards has locked a key of the request. Not applied. */
+  /** A cross-shard transaction has locked one of the request's keys. Not applied. */
   locked: 90,
-  /** The request has keys in several shards, and exceeds a limit for that. Not applied. */
+  /** The request has keys in several shards, and exceeds a limit for cross-shard requests. Not applied. */
   tooLargeAcrossShards: 91,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 
 /**
- * Ends a command with an error that depends on the shard's state, before it has changed anything. It doesn't extend `Error`,
- * since capturing a stack trace would cost more than running the command.
+ * Fails a command, before it has changed anything, with an error that depends on the shard's state. It doesn't extend
+ * `Error`, since capturing a stack trace would cost more than running the command.
  */
 export class Refusal {
   constructor(readonly error: KvError) {}
@@ -126,7 +126,7 @@ export const OUT_OF_MEMORY = new Refusal(KvError.outOfMemory);
 export const PREFIX_FULL = new Refusal(KvError.prefixFull);
 export const REPLY_TOO_LARGE = new Refusal(KvError.tooLarge);
 
-/** How a command ended: with a result, with an error of its own, certainly not applied, or with an unknown outcome. */
+/** A command's outcome: it succeeded, returned an error, definitely wasn't applied, or may have been applied. */
 export const Outcome = { ok: 0, error: 1, failed: 2, unknown: 3 } as const;
 export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 
@@ -166,7 +166,7 @@ export function putDouble(w: ByteWriter, value: number): void {
   w.utf8(text);
 }
 
-/** As Redis 7.0 prints a double: C's `%.17g`. */
+/** Formats a double like Redis 7.0, which uses C's `%.17g`. */
 export function formatDouble(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
   if (Object.is(value, -0)) return '-0';
@@ -318,7 +318,7 @@ export function skipResult(reader: ByteReader): void {
   }
 }
 
-/** Appends the message that arguments 1 and 2 make. */
+/** Appends a message, with the channel from argument 1 and the payload from argument 2. */
 export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Arguments): void {
   w.u8(toShardChannel ? 1 : 0);
   for (const index of [1, 2]) {
@@ -327,7 +327,7 @@ export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Argumen
   }
 }
 
-/** Inserts messages before the result that begins at `resultAt`, and ends the output. */
+/** Inserts messages before the result at `resultAt`, which must be the last thing in `out`. */
 export function putMessagesBefore(out: ByteWriter, resultAt: number, messages: ByteWriter): void {
   const result = copyBytes(out.buffer, resultAt, out.length);
   out.length = resultAt;
@@ -337,7 +337,7 @@ export function putMessagesBefore(out: ByteWriter, resultAt: number, messages: B
   out.bytes(result);
 }
 
-/** Reads the messages behind the tag, and leaves the reader at the result. The bytes are copies. */
+/** Reads the messages after the tag, and leaves the reader at the result. The bytes are copies. */
 export function readMessages(
   r: ByteReader,
   visit: (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void,

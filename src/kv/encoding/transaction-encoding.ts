@@ -34,20 +34,23 @@ import {
 } from './command-encoding.js';
 
 export interface TransactionId {
-  /** Drawn at random by each process. */
+  /** Chosen at random by each process. */
   readonly driver: number;
-  /** Increases with each attempt. It begins at the time in microseconds, so that those of different drivers are close. */
+  /**
+   * Increases with each attempt. It starts at the current time in microseconds, so different drivers have similar
+   * sequences.
+   */
   readonly sequence: number;
 }
 
 export const PartFlag = {
   /** The whole transaction only reads. */
   read: 1,
-  /** The leader holds the request while its keys are locked, instead of refusing it. */
+  /** The leader holds the request while its keys are locked, instead of rejecting it. */
   waits: 2,
   /** The transaction has locked the keys in an earlier round. */
   holdsLocks: 4,
-  /** The part stores what was taken from a queue, so it may exceed memory limits as LMOVE does. */
+  /** The part stores elements popped from a queue, so it may exceed memory limits, like LMOVE. */
   drains: 8,
 } as const;
 
@@ -55,11 +58,11 @@ export interface PartHead {
   readonly id: TransactionId;
   /** `PartFlag`s. */
   readonly flags: number;
-  /** That of the driver's map. A shard that a map of at least this version lacks has been retired. */
+  /** The version of the driver's map. A shard that is missing from a map of this version or later has been retired. */
   readonly mapVersion: MapVersion;
 }
 
-/** The values that a command across shards reads from, or writes to, other shards than the one that runs it. */
+/** The size limit for the values that a cross-shard command reads or writes outside the shard that runs it. */
 export const GUEST_BYTES_MAX = 16 * 1024 * 1024;
 
 const ID_BYTES = 16;
@@ -87,8 +90,8 @@ export function readPartHead(reader: ByteReader): PartHead {
 }
 
 /**
- * `appendCommand` follows for each request. The result is that of the part, or the error `locked`, or an int if the leader wants the
- * driver to try again.
+ * Call `appendCommand` next for each request. The result is the part's result, the error `locked`, or an int if the
+ * driver should retry.
  */
 export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void {
   beginCommand(w, Op.prepare);
@@ -97,8 +100,9 @@ export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void
 }
 
 /**
- * `appendCommand` follows for each request. Without any, the home commits the part that it has prepared. The result is that of the
- * part, or the home's floor as an int if the transaction has been aborted. Only an array is a commit.
+ * Call `appendCommand` next for each request. If there are no requests, the home shard commits the part that it has
+ * prepared. The result is the part's result, or the home shard's floor as an int if the transaction was aborted. Only
+ * an array result means that the transaction committed.
  */
 export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
   beginCommand(w, Op.decide);
@@ -117,7 +121,7 @@ export function readShards(reader: ByteReader): GroupId[] {
   return shards;
 }
 
-/** The result is OK, also if the shard has no such part. */
+/** The result is OK, even if the shard has no such part. */
 export function encodeFinish(w: ByteWriter, id: TransactionId, isCommitted: boolean): void {
   beginCommand(w, Op.finish);
   putTransactionId(w, id);
@@ -155,7 +159,7 @@ export function beginWithGuests(
   }
 }
 
-/** The `PartFlag`s of a `prepare` or `decide`; 0 if it is cut off. */
+/** The `PartFlag`s of a `prepare` or `decide`, or 0 if the request is truncated. */
 export function partFlagsOf(bytes: Uint8Array, start: number, end: number): number {
   const at = operandsAt(bytes, start) + ID_BYTES;
   return at < end ? (bytes[at] as number) : 0;
@@ -182,7 +186,7 @@ export function partAt(bytes: Uint8Array, start: number, end: number): number {
   return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));
 }
 
-/** Visits the requests of a part, or of a transaction, in `bytes[at, end)`. It stops at one that is cut off. */
+/** Visits the requests of a part or transaction in `bytes[at, end)`. Stops at the first truncated request. */
 export function forEachNested(
   bytes: Uint8Array,
   at: number,
@@ -196,7 +200,7 @@ export function forEachNested(
   }
 }
 
-/** Identifies a key of at most `KEY_BYTES_MAX` bytes, for a map. */
+/** Returns a `Map` key for a database and a key of at most `KEY_BYTES_MAX` bytes. */
 export function keyIdOf(database: number, bytes: Uint8Array, start: number, end: number): string {
   return (
     String.fromCharCode(database) +

@@ -1,13 +1,13 @@
 /**
- * Chooses the items to evict when a shard is over its budget. It goes round the pages of the table, like the hand of
- * a clock; each page is a sample of about 40 items. On each page it chooses the items whose score is among the lowest
- * twentieth of the shard. The policy computes the scores (`ranking.ts`).
+ * Chooses the items to evict when a shard is over its budget. It cycles through the table's pages like a clock hand,
+ * and treats each page as a sample of about 40 items. From each page, it chooses the items whose scores are in the
+ * shard's lowest 5%. The policy computes the scores (`ranking.ts`).
  *
- * The evictor is not part of the replicated state. It sees the reads of its own replica, and its choice becomes a
- * command in the log.
+ * The evictor isn't part of the replicated state. It sees only its own replica's reads, and its choices are applied
+ * through a command in the log.
  *
- * It takes memory only once it is first asked to choose, or learns another replica's access stats: then about 4 bytes
- * for each item. The work of each call is bounded.
+ * It allocates no memory until it first chooses victims or receives another replica's access stats. After that it uses
+ * about 4 bytes per item. Each call does a bounded amount of work.
  */
 import { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
@@ -16,13 +16,15 @@ import { FrequencyRanking } from './frequency-ranking.js';
 import { HOTNESS_MAX, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { RecencyRanking } from './recency-ranking.js';
 
-/** With `none` nothing is evicted, and writes that don't fit are refused. `volatile` is `lru` among the items with an expiry. */
+/**
+ * `none` evicts nothing and rejects writes that don't fit. `volatile` applies `lru` to the items that have an expiry.
+ */
 export type EvictionPolicy = 'none' | 'lru' | 'lfu' | 'volatile';
 
 export interface Evictor {
-  /** Memory in bytes, without a few KiB. */
+  /** Memory usage in bytes, ignoring a few KiB of overhead. */
   readonly memoryBytes: number;
-  /** Records a read at this replica, also of an absent key. */
+  /** Records a read on this replica, including a miss. */
   onRead(hash: number, hit: boolean): void;
   /** Records an applied write. */
   onWrite(hash: number, isNew: boolean): void;
@@ -34,25 +36,25 @@ export interface Evictor {
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
   /** Access stats for the other replicas, at most `countMax` words (`AccessStats`); empty while there are none. */
   takeAccessStats(countMax: number): Uint32Array;
-  /** Takes the access stats of the shard's leader. */
+  /** Receives access stats from the shard's leader. */
   onAccessStats(words: Uint32Array): void;
-  /** How often the key was used lately, 0 to 15; null if the policy doesn't count it. */
+  /** The key's recent access frequency, from 0 to 15, or null if the policy doesn't track it. */
   frequencyOf(hash: number): number | null;
 }
 
-/** Share of a page's items that are chosen; up to `SHARE_MAX` when much is needed at once. */
+/** The fraction of a page's items to choose. It rises up to `SHARE_MAX` when a lot must be freed at once. */
 const SHARE = 0.05;
 const SHARE_MAX = 0.5;
 /** Pages visited in one call, each of about 40 items. */
 const PAGES_MAX = 128;
-/** When a call found too few items it takes the lowest of each page, up to this many. */
+/** If a call finds too few items, it takes the lowest-scoring item from each further page, up to this many. */
 const MORE_MAX = 64;
-/** Items of one page that are ranked: all of them, unless many hashes are equal. */
+/** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
 const PAGE_ITEMS_MAX = 512;
 /** Victims left over from the last call are dropped after this many reads and writes. */
 const STALE_EVENTS = 4096;
 
-/** More than may be chosen and not yet evicted at any time. */
+/** Larger than the number of items that can be chosen but not yet evicted at any time. */
 const RECENT_VICTIMS = 2048;
 
 export function createEvictor(
@@ -89,7 +91,7 @@ class SamplingEvictor implements Evictor {
   private nextVictim = 0;
   /** Fraction of an item to be added to the next page's number of victims. */
   private carry = 0;
-  /** Pages that `takeLowest` may still visit in this call. Most may have no item that rules let go. */
+  /** The number of pages that `takeLowest` may still visit in this call. Rules may protect every item on most pages. */
   private pagesLeft = 0;
 
   constructor(
@@ -138,7 +140,7 @@ class SamplingEvictor implements Evictor {
       if (found === 0) break;
       charge += found;
     }
-    // Items that were chosen before are still there: this replica lost its leadership, or the command was lost.
+    // Items chosen earlier still exist, because this replica lost its leadership or the command was lost.
     if (into.length === first) this.recentVictims.clear();
     return charge;
   }
@@ -220,8 +222,8 @@ class SamplingEvictor implements Evictor {
   }
 
   /**
-   * Returns 1 for the newest item, and 1/2 for an item after which as many items were added as the shard has. Adding
-   * one item uses up two versions: one for its write, one for an eviction.
+   * Returns 1 for the newest item, and 1/2 once as many newer items have been added as the shard holds. Adding an item
+   * uses two versions: one for the write and one for an eviction.
    */
   private youthOf(version: number): number {
     const turnover = 2 * this.source.itemCount;
@@ -240,7 +242,10 @@ class SamplingEvictor implements Evictor {
     return lowest;
   }
 
-  /** For when too few items have a low score: chooses the lowest of the next page that has an item not chosen yet. */
+  /**
+   * The fallback when too few items have a low score. Chooses the lowest-scoring item on the next page that has a
+   * candidate.
+   */
   private takeLowest(into: ItemRef[]): number {
     for (let pages = 0; pages < PAGES_MAX && this.pagesLeft-- > 0; pages++) {
       this.samplePage(0);
@@ -254,7 +259,10 @@ class SamplingEvictor implements Evictor {
   }
 }
 
-/** Versions of items that were chosen lately, so that they aren't chosen again before they are gone. May forget some early. */
+/**
+ * The versions of recently chosen items, so that they aren't chosen again before they are evicted. Entries may be
+ * dropped early.
+ */
 class RecentVictims {
   private readonly versions = new Float64Array(RECENT_VICTIMS);
 
@@ -278,8 +286,8 @@ const BINS = SCORE_LIMIT * STEPS;
 const SCORES_MAX = 2500;
 
 /**
- * A histogram of the scores of the items that were visited lately; older ones count less. It tells which scores are
- * among the lowest of the shard.
+ * A histogram of the scores of recently visited items, in which older samples count less. It estimates which scores are
+ * among the shard's lowest.
  */
 class ScoreHistogram {
   private readonly bins = new Float64Array(BINS);
@@ -288,8 +296,8 @@ class ScoreHistogram {
   /** Result of `findLowest`: all items with a score below this are among the lowest. */
   below = 0;
   /**
-   * Only the share `part` of the items with a score from `below` to below `upTo` is among the lowest, because many
-   * items may have the same score.
+   * Of the items with a score in `[below, upTo)`, only the fraction `part` is among the lowest. This is needed because
+   * many items may have the same score.
    */
   upTo = 0;
   /** See `upTo`. */
@@ -327,7 +335,7 @@ class ScoreHistogram {
 
 /** Number of hits that are remembered; a power of two. */
 const RECENT_COUNT = 512;
-/** Pages of the table visited for one frame: bounds the work. */
+/** The maximum number of table pages visited per frame, which bounds the work. */
 const FRAME_PAGES_MAX = 64;
 
 export interface SweepSource {
@@ -336,12 +344,12 @@ export interface SweepSource {
 }
 
 /**
- * Statistics of reads that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot
- * items. There is one word for each key: its hash, with the lowest four bits replaced by the key's hotness (0 to 15;
- * the sketches ignore these bits of a hash). The first word is the number of reads since the last frame.
+ * Read statistics that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot items.
+ * There is one word per key: its hash, with the lowest four bits replaced by the key's hotness (0 to 15). The sketches
+ * ignore these bits of a hash. The first word is the number of reads since the last frame.
  *
- * Half of a frame is for keys that were read last, so the hottest keys are sent first. The other half goes round the
- * table, so that in the end all keys are sent.
+ * Half of each frame holds the most recently read keys, so the hottest keys are sent first. The other half cycles
+ * through the table, so every key is eventually sent.
  */
 class AccessStats {
   private readonly recent = new Uint32Array(RECENT_COUNT);

@@ -1,11 +1,11 @@
 /**
- * Policy `lfu`: evicts the items that are used least often. It counts reads, also of absent keys, so that an evicted
- * key that is written again keeps its count. An item that was not read since it was created scores one lower, because
- * its own first write doesn't show that it will be read.
+ * The `lfu` policy, which evicts the least frequently used items. It counts reads, including misses, so an evicted key
+ * that is written again keeps its count. An item that hasn't been read since it was created scores one point lower,
+ * because the first write is no evidence that it will be read.
  *
- * How fast counts decay, and which of several equal items is evicted, depends on the load (`AdaptivePolicy`).
- * With the long window the youngest of equals is evicted. So a part of the keys stays when a client loops over more
- * keys than fit, where evicting the oldest would never give a hit.
+ * The decay rate of the counts and the tie-breaking rule depend on the workload (`AdaptivePolicy`). With the long
+ * window, ties are broken by evicting the youngest item. When a client loops over more keys than fit, this keeps some
+ * of them cached, whereas evicting the oldest would never produce a hit.
  */
 import type { Item } from '../table/item.js';
 import { refit, type Ranking } from './ranking.js';
@@ -13,7 +13,7 @@ import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 /** A power of two. */
 const MISSED_SLOTS = 512;
-/** Youth decides only between items with equal counts. */
+/** Age only breaks ties between items with equal counts. */
 const AGE_WEIGHT = 0.999;
 const NONE = -1;
 
@@ -21,7 +21,7 @@ export class FrequencyRanking implements Ranking {
   private readonly sketch: FrequencySketch;
   private adaptive: AdaptivePolicy;
   private size: number;
-  /** Another replica serves the reads. The shadow caches would see writes alone, and are not used. */
+  /** Set when another replica serves the reads. The shadow caches would then see only writes, so they aren't used. */
   private readsAreRemote = false;
   /** Hashes of absent keys that were read, and not written since. Newer ones replace older ones. */
   private readonly missed = new Uint32Array(MISSED_SLOTS);
@@ -56,7 +56,7 @@ export class FrequencyRanking implements Ranking {
     if (this.adaptive.onRead(hash)) this.sketch.window = this.window;
   }
 
-  /** The write of a new item isn't counted if the key was read before and missed: that read was counted. */
+  /** The write of a new item isn't counted if it follows a miss on the key, because the miss was already counted. */
   onWrite(hash: number, isNew: boolean): void {
     const slot = hash & (MISSED_SLOTS - 1);
     if (isNew && this.missed[slot] === hash) this.missed[slot] = 0;
@@ -84,7 +84,7 @@ export class FrequencyRanking implements Ranking {
     this.sketch.advance(count);
   }
 
-  /** Restarts the shadow caches, with the present parameters. */
+  /** Restarts the shadow caches with the current parameters. */
   private restartAdaptive(): void {
     this.readsAreRemote = false;
     this.adaptive = new AdaptivePolicy(this.size, this.seed, this.adaptive.parameters);
@@ -96,13 +96,13 @@ export class FrequencyRanking implements Ranking {
 }
 
 /**
- * In a small cache the least used items that are worth keeping are read once in about ten times as many reads as it
- * has items.
+ * In a small cache, the coldest items worth keeping are read about once per 10 × N reads, where N is the number of
+ * items.
  */
 export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1, evictsOldest: false };
 export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
 
-/** Items in a shadow cache: at most this many, and at most one in four keys. */
+/** The maximum number of items in a shadow cache. It also holds at most one in four keys. */
 const CAPACITY_MAX = 512;
 const SHIFT_MIN = 2;
 const CAPACITY_MIN = 16;
@@ -112,16 +112,16 @@ const CAPACITY_MIN = 16;
  */
 const ROUND_READS_PER_SLOT = 4;
 const DECAY = 0.85;
-/** Rounds before the first choice: the shadow caches have to fill up first. */
+/** The number of warm-up rounds before the first choice, during which the shadow caches fill up. */
 const ROUNDS_MIN = 6;
-/** The difference in hits, as a share of the reads, that is needed for a change. */
+/** The difference in hit ratio that is required to switch parameters. */
 const LEAD_MIN = 0.005;
 
 /**
- * Chooses between two sets of ranking parameters by what hits more often with the present load. Two shadow caches
- * (`ShadowCache`) simulate them on the same sample of keys, and the one that had clearly more hits lately wins.
- * LONG_WINDOW suits keys that are read again and again over a long time, beside scans or loops. SHORT_WINDOW suits a
- * set of hot keys that changes.
+ * Chooses whichever of two sets of ranking parameters has the higher hit ratio for the current workload. Two shadow
+ * caches (`ShadowCache`) simulate them on the same sample of keys, and the set with clearly more recent hits wins.
+ * LONG_WINDOW suits keys that are read repeatedly over a long time, mixed with scans or loops. SHORT_WINDOW suits a
+ * changing set of hot keys.
  */
 export class AdaptivePolicy {
   private readonly longWindow: ShadowCache;
@@ -134,7 +134,7 @@ export class AdaptivePolicy {
   private lead = 0;
   private weight = 0;
 
-  /** `itemCount` is that of the shard. `parameters` are used until there is a first choice. */
+  /** `itemCount` is the shard's item count. `parameters` are used until the first choice is made. */
   constructor(
     itemCount: number,
     seed: number,
@@ -182,7 +182,7 @@ export class AdaptivePolicy {
 
 /** Parameters of the frequency ranking. */
 export interface RankingParameters {
-  /** Number of reads after which all counts are halved, for each item. */
+  /** All counts are halved after this many reads per item. */
   readonly windowPerItem: number;
   /** Added to the score of an item that was read since it was created. */
   readonly readBonus: number;
@@ -194,9 +194,9 @@ export interface RankingParameters {
 const SAMPLE_SIZE = 16;
 
 /**
- * A small simulated cache, without values, that measures how often a set of ranking parameters would hit. It gets the
- * reads of a sample of keys, and has room for the same share of the shard's items. It evicts the lowest of some items
- * drawn at random. Keys are known by their 32-bit hashes: two keys with the same hash count as one.
+ * A small simulated cache, without values, that measures the hit ratio of a set of ranking parameters. It receives the
+ * reads for a sample of keys, and its capacity is the same fraction of the shard's items. It evicts the lowest-scoring
+ * item from a random sample. Keys are identified by their 32-bit hashes, so two keys with the same hash count as one.
  */
 export class ShadowCache {
   /** Hits since the caller last reset it. */
@@ -207,7 +207,7 @@ export class ShadowCache {
   private readonly versions: Float64Array;
   private readonly wasRead: Uint8Array;
   private readonly next: Int16Array;
-  /** A hash table with chains: the first slot of each chain, by the hash's leading bits. */
+  /** A chained hash table: the first slot of each chain, indexed by the hash's leading bits. */
   private readonly heads: Int16Array;
   private readonly headShift: number;
   private count = 0;
@@ -248,7 +248,7 @@ export class ShadowCache {
     this.wasRead[slot] = 1;
   }
 
-  /** Does nothing for a key that is present: most likely it was just read, and counted then. */
+  /** Does nothing if the key is present, since it was most likely just read and counted. */
   onWrite(hash: number): void {
     if (this.find(hash) !== NONE) return;
     this.sketch.add(hash);
@@ -309,11 +309,11 @@ export class ShadowCache {
 const COUNT_BITS = 4;
 const COUNT_MAX = 15;
 const CONTEST_MASK = 3;
-/** Buckets halved with each use while a halving lasts. */
+/** The number of buckets halved per access while a halving is in progress. */
 const SLICE_BUCKETS = 8;
-/** The same for one call that reports many reads. */
+/** The maximum number of buckets halved by one call that reports many reads. */
 const HALVED_BUCKETS_MAX = 8192;
-/** Steps of a resize that such a call may do. */
+/** The maximum number of resize steps in such a call. */
 const MOVES_MAX = 512;
 const TAG_FACTOR = 0x9e3779b1;
 
@@ -334,7 +334,7 @@ export class FrequencySketch {
   halvedBuckets = 0;
   /** Each cell has 12 bits of tag and 4 of count; a cell with count 0 is free. */
   private readonly buckets: SketchBuckets;
-  /** The next bucket to be halved; `NONE` while no halving lasts. */
+  /** The next bucket to halve, or `NONE` if no halving is in progress. */
   private halving = NONE;
   private reads = 0;
   private random: number;
@@ -358,14 +358,14 @@ export class FrequencySketch {
     return this.buckets.movedBuckets;
   }
 
-  /** A resize has begun and not finished. Another one has to wait. */
+  /** Whether a resize is in progress. Another resize can't start until it finishes. */
   get isMoving(): boolean {
     return this.buckets.isMoving;
   }
 
   /**
-   * Resizes the sketch and keeps its counters. Ends a halving that is under way, which leaves the rest of the
-   * counters as they are.
+   * Resizes the sketch and keeps its counters. Cancels any halving in progress, leaving the remaining counters
+   * unchanged.
    */
   resize(itemCount: number): void {
     if (this.buckets.resize(bucketsFor(itemCount))) this.halving = NONE;
@@ -376,7 +376,7 @@ export class FrequencySketch {
     return cell < 0 ? 0 : (this.buckets.cells[cell] as number) & COUNT_MAX;
   }
 
-  /** Counts one use; returns the estimate before it. */
+  /** Counts one access, and returns the previous estimate. */
   add(hash: number): number {
     const { buckets } = this;
     if (buckets.isMoving) buckets.moveSlice();
@@ -392,7 +392,7 @@ export class FrequencySketch {
     return 0;
   }
 
-  /** Sets the key's estimate, if it has a counter, or there is one in its bucket with a lower count. */
+  /** Sets the key's estimate if the key has a counter, or if its bucket has a counter with a lower count. */
   learn(hash: number, count: number): void {
     let cell = this.find(hash);
     const { cells } = this.buckets;
@@ -404,8 +404,8 @@ export class FrequencySketch {
   }
 
   /**
-   * Advances time by this many reads. When there are many, because another replica reports them, it also does more
-   * steps of a resize or halving. A new halving begins only after those have finished.
+   * Advances time by this many reads. For a large number, as reported by another replica, it also does more steps of a
+   * resize or halving. A new halving starts only after these have finished.
    */
   advance(reads: number): void {
     this.reads += reads;

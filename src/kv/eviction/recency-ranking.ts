@@ -1,6 +1,6 @@
 /**
- * Policy `lru`: evicts the items whose last use is the longest ago. Time is measured in new items, since these are
- * the reason for evictions. A tick is 1/64 of the shard's number of items, which is fine enough to order its items.
+ * The `lru` policy, which evicts the least recently used items. Time is measured in new items, since they are what
+ * causes evictions. A tick is 1/64 of the shard's item count, which is precise enough to order the items.
  */
 import type { Item } from '../table/item.js';
 import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
@@ -44,7 +44,7 @@ export class RecencyRanking implements Ranking {
     this.sketch.tick();
   }
 
-  /** An item without a known age was last used before all others; among those the oldest is evicted first. */
+  /** An item of unknown age counts as least recently used. Among such items, the oldest is evicted first. */
   score(item: Item, youth: number): number {
     const age = this.sketch.age(item.hash);
     return age >= AGE_MAX ? youth : 1 + ((SCORE_LIMIT - 2) * (AGE_MAX - age)) / AGE_MAX;
@@ -63,17 +63,18 @@ export class RecencyRanking implements Ranking {
   }
 }
 
-/** Ages are below this. Older cells are freed long before their 8 bits of time would wrap around. */
+/** The exclusive upper bound for ages. Older cells are freed long before their 8-bit time would wrap around. */
 const AGE_MAX = 128;
-/** Buckets checked for old cells with each new item: all of them within a fraction of AGE_MAX ticks. */
+/**
+ * The number of buckets checked for old cells per new item. This covers all buckets within a fraction of AGE_MAX ticks.
+ */
 const SWEPT_BUCKETS = 2;
 const TAG_FACTOR = 0x9e3779b1;
 
 /**
- * Remembers when keys were used last, in ticks. Each cell has 8 bits of time and 8 bits of the key's hash as a tag;
- * cells are in buckets of eight, chosen by the leading bits of the hash. A new key replaces the one in its bucket
- * whose last use is the longest ago. Two keys in a bucket with the same tag share a cell: about one key in 30 seems
- * younger than it is.
+ * Records when keys were last used, in ticks. Each cell has 8 bits of time, and 8 bits of the key's hash as a tag.
+ * Cells are in buckets of eight, selected by the hash's leading bits. A new key replaces the least recently used key in
+ * its bucket. Two keys in a bucket with the same tag share a cell, so about one key in 30 appears younger than it is.
  */
 export class RecencySketch {
   /** Number of buckets checked; tests measure work by it. */
@@ -97,7 +98,7 @@ export class RecencySketch {
     return this.buckets.movedBuckets;
   }
 
-  /** A resize has begun and not finished. Another one has to wait. */
+  /** Whether a resize is in progress. Another resize can't start until it finishes. */
   get isMoving(): boolean {
     return this.buckets.isMoving;
   }
@@ -147,7 +148,7 @@ export class RecencySketch {
     this.now = (this.now % 255) + 1;
   }
 
-  /** Frees cells that are too old, in a few buckets. To be called for each new item. */
+  /** Frees cells that are too old in a few buckets. Call once per new item. */
   sweep(): void {
     const { buckets } = this;
     if (buckets.isMoving) return;

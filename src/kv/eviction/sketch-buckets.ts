@@ -1,10 +1,10 @@
 /**
- * The storage of both sketches: cells of 16 bits in buckets. Buckets are ordered by the leading bits of the hash, so
- * each has a range of hashes.
+ * The storage for both sketches: 16-bit cells, grouped in buckets. Buckets are ordered by the hash's leading bits, so
+ * each bucket covers a range of hashes.
  *
- * Resizing happens in steps: the new cells are filled from the front, a few buckets at a time. Hashes whose new
- * bucket isn't filled yet are still found in the old cells. So no step copies everything, which is 40 MB for ten
- * million items. Until the end both arrays are held.
+ * Resizing is incremental. The new cells are filled from the front, a few buckets at a time, and a hash whose new
+ * bucket isn't filled yet is looked up in the old cells. This avoids copying everything in one step, which would be 40
+ * MB for ten million items. Both arrays stay allocated until the resize finishes.
  */
 
 /** Buckets filled by one call of `moveSlice`. */
@@ -22,12 +22,12 @@ export class SketchBuckets {
   /** The bucket that was opened last: `bucketCells` cells from `first` on. */
   cells: Uint16Array;
   first = 0;
-  /** Number of buckets; while a resize lasts, of the old ones. */
+  /** The number of buckets. During a resize, this is the old number. */
   count: number;
   /** Number of buckets filled by all resizes; tests measure work by it. */
   movedBuckets = 0;
   private held: Uint16Array;
-  /** The cells that are being filled; null while no resize lasts. */
+  /** The cells that are being filled, or null if no resize is in progress. */
   private next: Uint16Array | null = null;
   private nextCount = 0;
   /** New buckets below this number are filled. */
@@ -63,12 +63,12 @@ export class SketchBuckets {
     this.first = Math.floor((hash * this.count) / 4294967296) * this.bucketCells;
   }
 
-  /** All cells. Incomplete while a resize lasts. */
+  /** All cells. Incomplete during a resize. */
   get all(): Uint16Array {
     return this.held;
   }
 
-  /** Begins to resize to this number of buckets; returns whether it did. Does nothing while another resize lasts. */
+  /** Starts resizing to this number of buckets, unless another resize is in progress. Returns whether it started. */
   resize(count: number): boolean {
     if (this.next !== null || count === this.count) return false;
     this.next = new Uint16Array(count * this.bucketCells);

@@ -29,22 +29,22 @@ export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 export const ChangesFlag = { withValues: 1, allDatabases: 2 } as const;
 
 export const ChangesStatus = {
-  /** More events follow behind the result's position. */
+  /** More events follow after the result's position. */
   more: 0,
   /** The position is the newest one. */
   end: 1,
-  /** Events between those of the result and its position are missing. */
+  /** Events are missing between the result's events and its position. */
   resync: 2,
   /** The next event is a hand-over of watched keys. */
   handOver: 3,
-  /** As `end`, but watched keys may be changing in another shard already. */
+  /** Like `end`, but watched keys may already be changing in another shard. */
   sealed: 4,
-  /** The events after the given position aren't kept, or the position isn't one of this history. */
+  /** The events after the given position are no longer retained, or the position belongs to a different history. */
   gone: 5,
 } as const;
 export type ChangesStatus = (typeof ChangesStatus)[keyof typeof ChangesStatus];
 
-/** The keys whose changes are wanted. */
+/** Selects the keys whose changes are returned. */
 export interface ChangesFilter {
   readonly prefixes: readonly Uint8Array[];
   readonly keys: readonly Uint8Array[];
@@ -58,7 +58,10 @@ export function spansAllShards({ prefixes, allDatabases }: ChangesFilter): boole
   return prefixes.length > 0 || allDatabases === true;
 }
 
-/** How much of what is watched these keys include: a number of slots, or of watched keys. All shards' shares add up to a constant. */
+/**
+ * How much of the watch `owned` covers, as a number of slots or watched keys. The shares of all shards add up to a
+ * constant.
+ */
 export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
   if (spansAllShards(filter)) return slotCountOf(owned);
   return filter.keys.filter((key) => hasKey(owned, 0, key, 0, key.length)).length;
@@ -79,14 +82,14 @@ export interface Change {
   readonly kind: EventKind;
   readonly name: EventName;
   readonly database: number;
-  /** The position behind this change. */
+  /** The position after this change. */
   readonly position: FeedPosition;
   readonly key: Uint8Array;
-  /** Null if it was not asked for, is large, isn't a string, or was replaced or handed over since. */
+  /** Null if the value wasn't requested, is large, isn't a string, or has since been replaced or handed over. */
   readonly value: Uint8Array | null;
 }
 
-/** The log's times at which the oldest and the newest of a shard's prepared writes were prepared. */
+/** The log times at which a shard's oldest and newest prepared writes were prepared. */
 export interface PreparedTimes {
   readonly oldestMs: number;
   readonly newestMs: number;
@@ -96,7 +99,10 @@ export interface Changes {
   readonly status: ChangesStatus;
   readonly position: FeedPosition;
   readonly epoch: MapVersion;
-  /** Null if there are none. Their transactions may have been acknowledged, although the feed doesn't have their changes yet. */
+  /**
+   * Null if there are no prepared writes. Their transactions may already be acknowledged, although their changes aren't
+   * in the feed yet.
+   */
   readonly prepared: PreparedTimes | null;
   /** Null unless the status is `handOver`. */
   readonly handOver: WatchedHandOver | null;

@@ -1,12 +1,12 @@
 /**
- * Encoding of the change feed's events:
+ * The encoding of change feed events:
  *
  *   u8 kind | u8 name | u8 database | u64 version | u32 hash | u16 length | key
  *
- * `version` is the number of the event, one more than that of the event before, except for `handOver`. For `set` and `expiry` it is also the
- * version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding is only used in
- * memory, for readers in the same process. But other nodes are told the kinds (docs/internals/formats-wire.md), whose numbers must never be
- * reused.
+ * `version` is the event's number. Except for `handOver`, it is one more than the previous event's. For `set` and
+ * `expiry` it is also the version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding
+ * is only used in memory, by readers in the same process. However, the kinds are sent to other nodes
+ * (docs/internals/formats-wire.md), so their numbers must never be reused.
  */
 import { ByteReader, EMPTY_BYTES } from '../../base/index.js';
 
@@ -15,14 +15,14 @@ export const EventKind = {
   set: 1,
   /** The expiry was changed or removed; the value is unchanged. */
   expiry: 2,
-  /** Deleted by a command, which may be one that set an expiry in the past. */
+  /** The key was deleted by a command, possibly by setting an expiry in the past. */
   deleted: 3,
-  /** An expired item was reaped. Commands treated it as absent before. */
+  /** An expired item was reaped. Commands already treated it as missing. */
   expired: 4,
   evicted: 5,
   /** All items of the database were removed; hash and key are empty. */
   flushed: 6,
-  /** The same for all databases. */
+  /** All items of all databases were removed. */
   allFlushed: 7,
   /** The items of two databases were exchanged. The key is one byte, the number of the other database. */
   swapped: 8,
@@ -32,8 +32,9 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * What a command did to a key, for keyspace notifications. `ofKind` leaves it to the kind, as for strings, and `silent` has no
- * notification. The tens of a number are its class in `notify-keyspace-events`: see `EVENT_CLASSES`.
+ * What a command did to a key, for keyspace notifications. `ofKind` derives the name from the event kind, as for
+ * strings, and `silent` sends no notification. A number's tens digit is its class in `notify-keyspace-events` (see
+ * `EVENT_CLASSES`).
  */
 // oxfmt-ignore
 export const EventName = {
@@ -85,7 +86,7 @@ export class FeedEvents {
     return this;
   }
 
-  /** False at the end. */
+  /** Returns false when there are no more events. */
   next(): boolean {
     const { reader } = this;
     if (reader.remaining === 0) return false;

@@ -1,11 +1,11 @@
 /**
- * The change feed of a shard: a numbered list of its last changes, which a reader can continue from any position. It
- * is not part of the state, but it is the same on every replica, as far back as each keeps it.
- * docs/decisions/0014-change-feed.md has the reasons.
+ * A shard's change feed: a numbered list of its most recent changes, which a reader can resume from any position. The
+ * feed isn't part of the replicated state, but it is identical on all replicas as far back as each retains it. See
+ * docs/decisions/0014-change-feed.md for the rationale.
  *
- * Invariants: events are numbered up to `version`, without gaps except before a hand-over. A reader gets all events after its position in order,
- * or an answer that says why it can't. The terms of all indexes from the beginning of the window to `index` are
- * known.
+ * Invariants: events are numbered up to `version`, without gaps except before a hand-over. A reader gets either all
+ * events after its position, in order, or the reason why they aren't available. The term is known for every index from
+ * the start of the window to `index`.
  */
 import {
   assert,
@@ -20,8 +20,8 @@ import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
 import { lockOf } from '../lock-table.js';
 
 /**
- * A position in the feed: the reader has seen all events up to `version`, and all entries before `index`. `term` is
- * the term of that entry, by which positions of a history that was lost are recognised.
+ * A position in the feed. The reader has seen all events up to `version`, and all entries before `index`. `term` is
+ * that entry's term, which is used to detect positions from a lost history.
  */
 export interface FeedPosition {
   readonly index: LogIndex;
@@ -34,8 +34,9 @@ export const FEED_START: FeedPosition = { index: 0, term: 0, version: 0 };
 
 export type FeedAnswer =
   /**
-   * At least one event was written. `isWhole`: `next` is at the end of an entry. Values that the reader fetches for
-   * these events may be of later ones, up to `newest`: so a copy is consistent only once it has got there.
+   * At least one event was written. `isWhole` means that `next` is at the end of an entry. Values that the reader
+   * fetches for these events may come from later events, up to `newest`, so a copy is consistent only once it has
+   * reached `newest`.
    */
   | {
       readonly kind: 'changes';
@@ -45,19 +46,21 @@ export type FeedAnswer =
     }
   /** There are no more events for now. */
   | { readonly kind: 'end'; readonly next: FeedPosition }
-  /** The next events are no longer kept: the reader must copy the whole state, and go on from its position. */
+  /**
+   * The next events are no longer retained. The reader must copy the whole state, and resume from the copy's position.
+   */
   | { readonly kind: 'too_old'; readonly oldest: FeedPosition; readonly newest: FeedPosition }
-  /** This replica has not applied that entry yet: ask again, or ask another one. */
+  /** This replica hasn't applied that entry yet. Retry, or try another replica. */
   | { readonly kind: 'ahead'; readonly newest: FeedPosition }
   /**
-   * The position isn't one of this shard, or is in entries that were lost for good: the reader must copy the whole
-   * state.
+   * The position doesn't belong to this shard, or is in entries that were permanently lost. The reader must copy the
+   * whole state.
    */
   | { readonly kind: 'other_history'; readonly newest: FeedPosition };
 
 /** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). */
 export interface KeysChange {
-  /** The epoch of the attempt that committed. All participants have the same, and later hand-overs have higher ones. */
+  /** The epoch of the attempt that committed. It is the same for all participants, and higher for later hand-overs. */
   readonly attempt: MapVersion;
   /** The shard's epoch afterwards. */
   readonly epoch: MapVersion;
@@ -66,7 +69,7 @@ export interface KeysChange {
 }
 
 export interface FeedHandOver extends KeysChange {
-  /** That of its event. */
+  /** The version of the hand-over's event. */
   readonly version: number;
   /** The number of versions that were skipped before its event. */
   readonly skipped: number;
@@ -74,9 +77,9 @@ export interface FeedHandOver extends KeysChange {
 
 export const NO_FEED: FeedLimits = { bytesMax: 0, eventsMax: 0 };
 
-/** The most changes of term that are remembered. With more of them the window gets shorter. */
+/** The maximum number of term changes to retain. Any more shorten the window. */
 const TERMS_MAX = 64;
-/** The same for hand-overs. */
+/** The maximum number of hand-overs to retain. Any more shorten the window. */
 const HAND_OVERS_MAX = 64;
 const NO_ITEM = new Item();
 const INDEX_SPAN_MAX = 2 ** 32 - 1;
@@ -89,17 +92,19 @@ export class ChangeFeed {
   version = 0;
 
   private readonly window: FeedWindow;
-  /** `terms[i]` is the term from index `termFrom[i]` on. The first is at or before the beginning of the window. */
+  /**
+   * `terms[i]` is the term starting at index `termFrom[i]`. The first index is at or before the start of the window.
+   */
   private readonly termFrom: LogIndex[] = [0];
   private readonly terms: Term[] = [0];
-  /** The oldest first. The events of the first ones may have left the window. */
+  /** Oldest first. The earliest hand-overs' events may have left the window. */
   private readonly recordedHandOvers: FeedHandOver[] = [];
 
   constructor(limits: FeedLimits) {
     this.window = new FeedWindow(limits);
   }
 
-  /** A snapshot replaced the state by that of this entry: the window begins here. */
+  /** Restarts the window at this entry, after a snapshot has replaced the state. */
   restartAt(index: LogIndex, term: Term, version = this.version): void {
     this.index = index;
     this.term = term;
@@ -119,7 +124,7 @@ export class ChangeFeed {
     if (index - this.window.baseIndex > INDEX_SPAN_MAX) this.window.clear(index - 1);
   }
 
-  /** Records a change that the present entry makes. `version` is the state's version after it. */
+  /** Records a change made by the current entry. `version` is the state's version after the change. */
   record(
     kind: EventKind,
     version: number,
@@ -132,7 +137,7 @@ export class ChangeFeed {
     this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item);
   }
 
-  /** Records that the present entry changes which keys the shard owns. `version` may be any higher one. */
+  /** Records that the current entry changes which keys the shard owns. `version` may skip ahead. */
   recordHandOver(version: number, change: KeysChange): void {
     const { recordedHandOvers, window } = this;
     if (recordedHandOvers.length === HAND_OVERS_MAX) {
@@ -172,7 +177,7 @@ export class ChangeFeed {
     return this.recent(this.countAfter(version));
   }
 
-  /** The position before it. */
+  /** The position before the retained event with this version. */
   before(version: number): FeedPosition {
     return this.recent(this.countAfter(version) + 1);
   }
@@ -212,7 +217,10 @@ export class ChangeFeed {
     return { kind: 'changes', next, isWhole: window.indexAt(n) > index, newest };
   }
 
-  /** Whether a key with one of these locks has changed after `version`. True also if those events are no longer kept. */
+  /**
+   * Whether a key covered by one of these locks has changed after `version`. Also true if those events are no longer
+   * retained.
+   */
   mayHaveChanged(version: number, locks: readonly number[]): boolean {
     if (version === this.version) return false;
     if (version > this.version || version < this.baseVersion) return true;
@@ -236,7 +244,7 @@ export class ChangeFeed {
     this.window.resize(limits);
   }
 
-  /** The replica was removed. */
+  /** Called when the replica is removed. */
   close(): void {
     this.window.release();
   }
@@ -264,7 +272,7 @@ export class ChangeFeed {
     return count;
   }
 
-  /** Whether this shard can have had a position that is between the beginning of the window and the end. */
+  /** Whether a position between the start and the end of the window is consistent with this shard's history. */
   private isInHistory({ index, term, version }: FeedPosition): boolean {
     if (this.termAt(index) !== term || version > this.version) return false;
     const { window } = this;
@@ -280,7 +288,7 @@ export class ChangeFeed {
     return indexOfNext > index || (indexOfNext === index && indexOfLast === index);
   }
 
-  /** The term of an entry from the beginning of the window on. */
+  /** The term of an entry at or after the start of the window. */
   private termAt(index: LogIndex): Term {
     const { termFrom, terms } = this;
     let i = termFrom.length - 1;
@@ -293,7 +301,7 @@ export class ChangeFeed {
     termFrom.push(index);
     terms.push(term);
     this.term = term;
-    // Shards without changes also change their leaders, and no event would remove these terms.
+    // Idle shards also change leaders, and they have no new events that would push these terms out.
     if (termFrom.length > TERMS_MAX) window.dropUpTo(Math.max(window.baseIndex, termFrom[1] as LogIndex));
     while (termFrom.length > 1 && (termFrom[1] as LogIndex) <= window.baseIndex) {
       termFrom.shift();
@@ -318,18 +326,18 @@ const KEY_BYTES_MIN = 1024;
 /** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
 const LOOP_COPY_MAX = 48;
 
-/** A ring of this size belongs to a shard that is written to in earnest. */
+/** A ring of this size indicates that the shard gets a significant number of writes. */
 const DOUBLED_BYTES_MAX = 16 * 1024;
 
 /**
- * The next size of a ring. Larger ones grow in one leap: each smaller buffer would leave a hole in the heap of the C library,
- * as much as the rings themselves in all, while pages that were never written take no memory.
+ * Returns a ring's next size. Large rings grow in a single step, because each intermediate buffer would leave a hole in
+ * the C heap, and together the holes would be as large as the rings. Pages that are never written use no memory.
  */
 function grown(bytes: number): number {
   return bytes * (bytes < DOUBLED_BYTES_MAX ? 2 : 32);
 }
 
-/** Copies `length` elements of a ring, from `start` on, to the beginning of `into`. */
+/** Copies `length` elements of a ring, starting at `start`, to the beginning of `into`. */
 function unwrapRing<T extends Uint8Array | Uint32Array>(
   ring: T,
   start: number,
@@ -342,11 +350,11 @@ function unwrapRing<T extends Uint8Array | Uint32Array>(
 }
 
 /**
- * The last events of a shard, in ring buffers of numbers and bytes, which cost the garbage collector nothing. An
- * event takes 16 bytes and its key. The buffers grow up to their limits; then the oldest events are dropped.
+ * A shard's most recent events, in ring buffers of numbers and bytes, which put no load on the garbage collector. An
+ * event takes 16 bytes plus its key. The buffers grow up to their limits, and after that the oldest events are dropped.
  *
- * Invariants: the log indexes of events are ascending, and less than 2^32 above `baseIndex`; an event's key is in the
- * ring as long as the event.
+ * Invariants: the events' log indexes are ascending, and less than 2^32 above `baseIndex`; an event's key stays in the
+ * ring as long as the event does.
  */
 class FeedWindow {
   /** Number of events in the window. */
@@ -359,7 +367,7 @@ class FeedWindow {
   /** Slot of the oldest event. */
   private first = 0;
   private keys = new Uint8Array(0);
-  /** Position of the oldest key, and number of bytes of all keys from there on. */
+  /** The position of the oldest key, and the total length of all keys. */
   private keysAt = 0;
   private keyBytes = 0;
   private slotsMax = 0;
@@ -388,8 +396,8 @@ class FeedWindow {
   }
 
   /**
-   * Adds an event of the entry `index`. `head` has 8 bits of name, 4 of database and 4 of kind. An event that doesn't fit at all empties the window, which then begins after
-   * it.
+   * Adds an event for the entry `index`. `head` has 8 bits for the name, 4 for the database and 4 for the kind. An
+   * event that is too large to fit empties the window, which then starts after that event.
    */
   push(head: number, index: LogIndex, { hash, keyBytes, keyStart, keyEnd }: Item): void {
     const length = keyEnd - keyStart;
@@ -499,7 +507,7 @@ class FeedWindow {
     else this.moveSlots(Math.min(slotsMax, Math.max(SLOTS_MIN, grown(slots.byteLength) / SLOT_BYTES)));
   }
 
-  /** Moves all events to the beginning of a new ring, which has room for them. */
+  /** Moves all events to the beginning of a new ring, which must be large enough. */
   private moveSlots(slotCount: number): void {
     const { slots } = this;
     this.slotCount = slotCount;
@@ -508,7 +516,7 @@ class FeedWindow {
     this.first = 0;
   }
 
-  /** Makes room for a key of `length` bytes, which is at most `keyBytesMax`. */
+  /** Frees space for a key of `length` bytes, which is at most `keyBytesMax`. */
   private makeRoom(length: number): void {
     const { keyBytesMax } = this;
     if (this.keys.length < keyBytesMax) {
@@ -519,7 +527,7 @@ class FeedWindow {
     while (this.keyBytes + length > this.keys.length) this.dropOldest();
   }
 
-  /** Moves all keys to the beginning of a new ring, which has room for them. */
+  /** Moves all keys to the beginning of a new ring, which must be large enough. */
   private moveKeys(capacity: number): void {
     const { keys, keysAt } = this;
     this.keys = new Uint8Array(capacity);

@@ -1,10 +1,10 @@
 /**
- * The error texts for Redis clients: of failures in the cluster, and of errors of the state machine. A missing row does
- * not compile.
+ * The error messages for Redis clients, covering cluster failures and state machine errors. A missing entry is a
+ * compile error.
  *
- * Clients decide by the first word what to do. They repeat a command after Redis' words `TRYAGAIN` and `CLUSTERDOWN`,
- * so those stand only where nothing was applied. No client knows the word `OUTCOMEUNKNOWN`, so none repeats a write
- * that may have been applied.
+ * Clients act on the first word. They retry a command after Redis' `TRYAGAIN` and `CLUSTERDOWN`, so these codes are
+ * used only when nothing was applied. No client recognizes `OUTCOMEUNKNOWN`, so no client retries a write that may have
+ * been applied.
  */
 import { ERROR_REASONS, type ErrorReason } from '../../base/index.js';
 import { KvError } from '../encoding/result.js';
@@ -52,7 +52,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 
-/** For a command over several shards that was applied on some of them only. */
+/** For a multi-shard command that was applied on only some of its shards. */
 export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN a part of the command was applied, another was not';
 
 /** Redis' text for a value that would grow beyond the limit. */
@@ -107,24 +107,24 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 
-/** The text for an error of the state machine (`KvError`) after the command `name`. */
+/** The message for a state machine error (`KvError`) returned by the command `name`. */
 export function kvErrorText(error: number, name: string): string {
-  // Clients answer this error by sending the script's text.
+  // Clients respond to this error by sending the script's text.
   if (error === KvError.scriptMissing && name.startsWith('evalsha')) return NO_SCRIPT;
   return KV_ERROR_TEXTS[error as KvError] ?? `ERR refused with unknown error ${error}`;
 }
 
-/** The text for a failure. `detail` is for people to read, and may be empty. */
+/** The message for a failure. `detail` is human-readable, and may be empty. */
 export function failureText(reason: ErrorReason, detail: string): string {
   const text = FAILURE_TEXTS[reason];
-  // Clients compare the whole text of this one.
+  // Clients match the full text of the out-of-memory error.
   if (detail === '' || reason === 'OUT_OF_MEMORY') return text;
   return `${text} (${detail})`;
 }
 
 /**
- * The failure to report when a command has two: an unknown outcome is worse than a command that was certainly not
- * applied.
+ * Chooses which of a command's two failures to report. An unknown outcome is worse than a command that definitely
+ * wasn't applied.
  */
 export function worseFailure(a: ErrorReason, b: ErrorReason): ErrorReason {
   return rank(b) > rank(a) ? b : a;

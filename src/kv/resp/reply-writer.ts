@@ -1,6 +1,7 @@
 /**
- * Writes replies in RESP2 and RESP3, and encodes the state machine's results as such replies. Every `write…` function appends
- * one reply, or the header of one, to a writer. Only texts, which errors and rare commands have, allocate memory.
+ * Writes RESP2 and RESP3 replies, and encodes the state machine's results as such replies. Every `write…` function
+ * appends one reply, or a reply's header, to a writer. Only strings allocate memory, and only errors and rare commands
+ * use them.
  */
 import {
   assert,
@@ -67,26 +68,26 @@ function writeHeader(w: ByteWriter, kind: number, value: number): void {
   crlf(w);
 }
 
-/** `text` is ASCII without line ends. */
+/** `text` is ASCII without line breaks. */
 export function writeSimple(w: ByteWriter, text: string): void {
   w.u8(STATUS);
   writeLatin1(w, text);
   crlf(w);
 }
 
-/** `text` begins with the error's code word. Line ends in it are replaced by blanks, since they would end the reply. */
+/** `text` starts with the error code. Line breaks are replaced with spaces, since they would terminate the reply. */
 export function writeError(w: ByteWriter, text: string): void {
   w.u8(ERROR);
   w.utf8(oneLine(text));
   crlf(w);
 }
 
-/** Ends of lines at the end fall away, and others become blanks, as in Redis. */
+/** Removes trailing line breaks and replaces the others with spaces, as Redis does. */
 function oneLine(text: string): string {
   return /[\r\n]/.test(text) ? text.replace(/[\r\n]+$/, '').replace(/[\r\n]/g, ' ') : text;
 }
 
-/** As `writeError`, for texts that quote a client's bytes: each character is one byte. */
+/** Like `writeError`, for messages that quote a client's bytes. Each character is one byte. */
 export function writeErrorBytes(w: ByteWriter, text: string): void {
   w.u8(ERROR);
   writeLatin1(w, oneLine(text));
@@ -120,7 +121,7 @@ export function writeBulkBytes(w: ByteWriter, text: string): void {
   crlf(w);
 }
 
-/** A number with a fraction: a double in RESP3, and a bulk string in RESP2. */
+/** A floating-point number: a double in RESP3, and a bulk string in RESP2. */
 export function writeDouble(w: ByteWriter, version: RespVersion, value: number | string): void {
   if (version === 2) return writeBulkText(w, String(value));
   w.u8(DOUBLE);
@@ -128,13 +129,13 @@ export function writeDouble(w: ByteWriter, version: RespVersion, value: number |
   crlf(w);
 }
 
-/** Text for people to read: a bulk string in RESP2, a verbatim string in RESP3. */
+/** Human-readable text: a bulk string in RESP2, and a verbatim string in RESP3. */
 export function writeVerbatim(w: ByteWriter, version: RespVersion, text: string): void {
   if (version === 3) writeBulkOf(w, VERBATIM, 'txt:', text);
   else writeBulkOf(w, BULK, '', text);
 }
 
-/** The same for a long text that is encoded already, in pieces. */
+/** Like `writeVerbatim`, for a long text that is already encoded in pieces. */
 export function writeVerbatimPieces(
   w: ByteWriter,
   version: RespVersion,
@@ -176,7 +177,7 @@ export function writeNull(w: ByteWriter, version: RespVersion): void {
   crlf(w);
 }
 
-/** Stands for an array that isn't there, as the reply to an EXEC that was aborted because of a watched key. */
+/** A null array, such as the reply to an EXEC that was aborted because a watched key changed. */
 export function writeNullArray(w: ByteWriter, version: RespVersion): void {
   if (version === 3) return writeNull(w, version);
   w.u8(ARRAY);
@@ -185,7 +186,7 @@ export function writeNullArray(w: ByteWriter, version: RespVersion): void {
   crlf(w);
 }
 
-/** A message that answers no command: `bytes[0, end)`, encoded as an array. In RESP3 it has a type of its own. */
+/** Writes an out-of-band message. `bytes[0, end)` is encoded as an array, and gets the push type in RESP3. */
 export function writePush(w: ByteWriter, version: RespVersion, bytes: Uint8Array, end: number): void {
   w.u8(version === 3 ? PUSH : ARRAY);
   w.bytes(bytes, 1, end);
@@ -228,9 +229,12 @@ export class ResultEncoder {
   private readonly reader = new ByteReader(EMPTY_BYTES);
   /** Why the command failed; only valid after the outcomes `failed` and `unknown`. */
   reason: ErrorReason = 'INTERNAL';
-  /** Gets what a script published. It is called while a reply is being written, so it must not write itself. */
+  /**
+   * Receives the messages that a script published. It is called while a reply is being written, so it must not write to
+   * the connection.
+   */
   publish: Publish = () => undefined;
-  /** A shard lacked a script that was sent without its text. */
+  /** Called when a script was sent without its text, and the shard didn't have it. */
   onScriptMissing = (): void => undefined;
   /** Values and nulls in the result: the hits and misses of a read. */
   values = 0;
@@ -361,7 +365,7 @@ export class ResultEncoder {
 // The state machine keeps a script's reply in RESP3. A RESP2 client gets it as Redis would send it: null as a null bulk
 // string, maps and sets as arrays, booleans as 1 or 0, and the other new types as bulk strings.
 
-/** Of a verbatim string: three characters and a colon. */
+/** The length of a verbatim string's format prefix: three characters and a colon. */
 const FORMAT_BYTES = 4;
 
 /** Appends the RESP3 reply `bytes[start, end)` in the client's version. Returns whether it is an error. */

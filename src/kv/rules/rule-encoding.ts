@@ -1,35 +1,41 @@
 /**
- * A rule by key prefix as a shard gets it, and its bytes in the log and in snapshots.
+ * Prefix rules in the form that a shard receives, and their encoding in the log and in snapshots.
  *
- *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…, prefixes ascending
+ *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…
  *
- * The highest bit of `eviction` says that `diskBytesMax` is there, and the next one that the rule redelivers.
+ * Prefixes are in ascending order. The highest bit of `eviction` means that `diskBytesMax` is present, and the next bit
+ * means that the rule redelivers.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { putKey } from '../encoding/command-encoding.js';
 
-/** The position is on disk. `inherited`: as the next shorter prefix says, or else the cluster's policy. */
+/**
+ * The array index is stored on disk. `inherited` uses the next shorter prefix's policy, or else the cluster's policy.
+ */
 const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile'] as const;
 export type RuleEviction = (typeof EVICTIONS)[number];
 
 const HAS_DISK = 0x80;
 const REDELIVERS = 0x40;
 
-/** As many as the meta group has settings. */
+/** The same as the meta group's limit for the number of settings. */
 const RULES_MAX = 256;
 /** Keeps every expiry a safe integer. */
 const TTL_MS_MAX = 2 ** 42;
 
 export interface RuleOptions {
   readonly prefix: Uint8Array;
-  /** The most that the charges of the prefix's items in memory may sum to in this shard; 0: no limit. */
+  /** The limit for the total charge of the prefix's in-memory items in this shard. 0 means no limit. */
   readonly bytesMax: number;
-  /** The same for its items on disk; 0 or absent: the rule has no cold tier of its own. */
+  /** The limit for the prefix's items on disk. If 0 or absent, the rule has no cold tier of its own. */
   readonly diskBytesMax?: number;
-  /** The longest time to live; 0: no limit. */
+  /** The maximum TTL. 0 means no limit. */
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
-  /** Whether pops that a dead node left unsettled are put back. Absent: as the next shorter prefix says, or else no. */
+  /**
+   * Whether to put back pops that a dead node left unsettled. If absent, it's inherited from the next shorter prefix,
+   * and defaults to false.
+   */
   readonly redeliver?: boolean;
 }
 
@@ -84,7 +90,10 @@ export function readRuleList(reader: ByteReader): RuleList {
   return { version, rules };
 }
 
-/** 0 if the key `bytes[start, end)` begins with the prefix; else negative if the prefix sorts before it, or positive. */
+/**
+ * Returns 0 if the key `bytes[start, end)` starts with the prefix, a negative number if the prefix sorts before the
+ * key, and a positive number otherwise.
+ */
 export function comparePrefix(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): number {
   const length = Math.min(prefix.length, end - start);
   for (let i = 0; i < length; i++) {

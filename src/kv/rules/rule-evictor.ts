@@ -1,9 +1,9 @@
 /**
- * Chooses the items to evict when a prefix is above its limit. It ranks them as the shard's evictor does, but the keys of a
- * prefix may be rare in the table. So it gathers one sample from many pages, and takes the lowest items of that.
- * Cold items are all little used, so of them those go first that were written first.
+ * Chooses the items to evict when a prefix is over its limit. It ranks items like the shard's evictor, but a prefix's
+ * keys may be sparse in the table, so it collects one sample from many pages and takes the sample's lowest-scoring
+ * items. Cold items are all rarely used, so they are evicted in the order in which they were written.
  *
- * It is not part of the replicated state. The work of each call is bounded.
+ * The evictor isn't part of the replicated state. Each call does a bounded amount of work.
  */
 import type { SweepSource } from '../eviction/evictor.js';
 import { chargeOfItem } from '../eviction/budget.js';
@@ -16,14 +16,14 @@ import type { RuleUsage } from './rule-usage.js';
 
 /** Pages visited in one call, each of about 40 items: enough to keep up with a client that pipelines its writes. */
 const PAGES_MAX = 512;
-/** The search ends after this many if it finds less than one item on each. */
+/** The search stops after this many pages if it finds less than one item per page. */
 const SPARSE_PAGES_MAX = 128;
-/** Bounds the work of the entry that evicts half of them. */
+/** Bounds the work of the log entry that evicts half of the sample. */
 const SAMPLE_ITEMS_MAX = 4096;
-/** A sample is complete with this many times the bytes that are to be evicted, and at least this many items. */
+/** A sample is complete once it has this multiple of the bytes to evict, and at least `SAMPLE_ITEMS_MIN` items. */
 const SAMPLE_FACTOR = 8;
 const SAMPLE_ITEMS_MIN = 32;
-/** A search that passes the table's end twice has seen all of it. */
+/** A search that wraps around twice has covered the whole table. */
 const WHOLE_SEARCH_ENDS = 2;
 /** The ranking's random choices needn't differ between replicas. */
 const RANKING_SEED = 1;
@@ -34,11 +34,11 @@ interface Candidate extends ItemRef {
 }
 
 export class RuleEvictor {
-  /** Made at the first use, since most shards may have no key of the prefix. */
+  /** Created on first use, since most shards may have no keys with the prefix. */
   private ranking: Ranking | null = null;
   private readonly item = new Item();
   private cursor = 0;
-  /** How often the search has passed the table's end since an item was found or written. */
+  /** How many times the search has wrapped around since an item was last found or written. */
   private endsPassed = 0;
 
   constructor(
@@ -55,7 +55,7 @@ export class RuleEvictor {
     return this.endsPassed >= WHOLE_SEARCH_ENDS;
   }
 
-  /** There may be new items to evict. */
+  /** Call when there may be new items to evict. */
   searchAgain(): void {
     this.endsPassed = 0;
   }
@@ -68,7 +68,7 @@ export class RuleEvictor {
     this.fittedRanking().onWrite(hash, isNew);
   }
 
-  /** Items whose charges sum to `chargeMin`, lowest score first; but no more than half of the sample. */
+  /** Chooses items, lowest score first, until their charges sum to `chargeMin`. Takes at most half of the sample. */
   choose(
     source: SweepSource,
     isCandidate: (item: Item) => boolean,

@@ -1,16 +1,17 @@
 /**
- * What the keys of one prefix take in a shard, and how far the keys that existed before its rule have been scanned. All of it
- * is replicated state. It is kept for each database, so that one can be emptied or swapped in constant time.
+ * Tracks how much space one prefix's keys use in a shard, and how far the scan of the keys that predate the rule has
+ * progressed. All of this is replicated state. It is tracked per database, so that a database can be flushed or swapped
+ * in constant time.
  *
  *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo
  *
- * Invariant: `bytes` and `items` are those of the prefix's items whose hashes are below `countedTo`, expired or not.
- * `coldBytes` and `coldItems` are the part of them that is on disk; a snapshot's cold items give them.
+ * Invariant: `bytes` and `items` count the prefix's items, expired or not, whose hashes are below `countedTo`.
+ * `coldBytes` and `coldItems` count the subset that is on disk, and are recomputed from a snapshot's cold items.
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 
-/** Hashes are below this. */
+/** The exclusive upper bound for hashes. */
 export const END_OF_HASHES = 2 ** 32;
 
 class DatabaseUsage {
@@ -19,7 +20,7 @@ class DatabaseUsage {
   coldBytes = 0;
   coldItems = 0;
   countedTo = 0;
-  /** At most `countedTo`. It goes back to 0 when the rule gets a shorter time to live. */
+  /** At most `countedTo`. It is reset to 0 when the rule's TTL is shortened. */
   scannedTo = 0;
 }
 
@@ -45,7 +46,7 @@ export class RuleUsage {
     this.items += items;
   }
 
-  /** Items that `add` has counted have gone to disk, or left it. */
+  /** Records that items already counted by `add` have moved to or from disk. */
   addCold(database: number, bytes: number, items: number): void {
     const usage = this.of(database);
     usage.coldBytes += bytes;
@@ -66,7 +67,7 @@ export class RuleUsage {
     return this.of(database).scannedTo;
   }
 
-  /** All items of the database below this hash have been scanned. */
+  /** Records that all of the database's items below this hash have been scanned. */
   advance(database: number, hash: number): void {
     const usage = this.of(database);
     usage.countedTo = Math.max(usage.countedTo, hash);
@@ -86,7 +87,7 @@ export class RuleUsage {
     this.advance(database, END_OF_HASHES);
   }
 
-  /** Returns the function that undoes a `clear` that follows. */
+  /** Call before `clear`. Returns a function that undoes it. */
   saveForUndo(database: number): () => void {
     const saved = { ...this.of(database) };
     return () => {

@@ -1,36 +1,41 @@
-/** One rule in force in a shard: its options, what it inherits from rules with shorter prefixes, and its usage. */
+/**
+ * An active rule in a shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
+ */
 import type { RuleEviction, RuleOptions } from './rule-encoding.js';
 import { RuleEvictor } from './rule-evictor.js';
 import { RuleUsage } from './rule-usage.js';
 
 /**
- * A rule that evicts or demotes may exceed its limit until the leader has evicted: by this share of the limit, and a small limit by its
- * own size up to this many bytes. Both decide results, so they belong to the cluster version.
+ * A rule that evicts or demotes may exceed its limit until the leader catches up. The overdraft is this fraction of the
+ * limit. A small limit may be exceeded by its own size, up to the number of bytes below. Both constants affect command
+ * results, so changing them requires a new cluster version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
 const OVERDRAFT_BYTES = 1024 * 1024;
 
 export class Rule {
   readonly usage: RuleUsage;
-  /** The shortest time to live of this rule and its parents; Infinity: none. */
+  /** The shortest TTL among this rule and its parents, or Infinity if there is none. */
   readonly ttlMs: number;
-  /** The eviction of this rule, or of the nearest parent that has one. */
+  /** This rule's eviction policy, or that of the nearest parent that has one. */
   readonly eviction: RuleEviction;
-  /** Whether that eviction lets keys go, whatever the cluster's policy is. */
+  /** Whether that policy allows eviction regardless of the cluster's policy. */
   readonly evicts: boolean;
   /** Whether this rule or a parent has `redeliver`. */
   readonly redelivers: boolean;
-  /** The rule's own limit for its cold items; 0: none. */
+  /** The rule's own limit for its cold items, or 0 if there is none. */
   readonly diskBytesMax: number;
-  /** Whether this rule or a parent lets keys go to disk (docs/decisions/0059-cold-tier.md). */
+  /** Whether this rule or a parent allows keys to move to disk (docs/decisions/0059-cold-tier.md). */
   readonly hasTier: boolean;
-  /** A write is refused if it would raise the usage of both tiers together above this; Infinity: never. */
+  /**
+   * A write is rejected if it would raise the combined usage of both tiers above this value. Infinity means no limit.
+   */
   readonly ceilingBytes: number;
   /** Chooses among the items in memory; null unless the rule evicts or demotes to stay within a limit. Not part of the state. */
   readonly evictor: RuleEvictor | null = null;
-  /** The same for the items on disk; null unless the rule evicts. */
+  /** Chooses among the items on disk; null unless the rule evicts. */
   readonly coldEvictor: RuleEvictor | null = null;
-  /** Writes that were refused since the node last took this number. Not part of the state. */
+  /** The number of writes rejected since the node last collected this count. Not part of the state. */
   refusedWrites = 0;
 
   constructor(
@@ -72,14 +77,14 @@ export class Rule {
     return Math.max(0, coldBytes - this.diskBytesMax);
   }
 
-  /** Whether one more key of this rule may go to disk. So a limit may be exceeded by one key. */
+  /** Whether another of this rule's keys may move to disk. A limit can therefore be exceeded by one key. */
   get hasDiskRoom(): boolean {
     const { diskBytesMax, parent } = this;
     if (diskBytesMax > 0 && this.usage.coldBytes >= this.ceilingOf(diskBytesMax)) return false;
     return parent?.hasTier === true ? parent.hasDiskRoom : diskBytesMax > 0;
   }
 
-  /** Whether this many more bytes may be in memory, until the leader has moved others to disk. */
+  /** Whether this many additional bytes may stay in memory until the leader has moved other items to disk. */
   hasMemoryFor(bytes: number): boolean {
     const { bytesMax } = this.options;
     const isBounded = this.diskBytesMax > 0 && bytesMax > 0;
@@ -91,7 +96,7 @@ export class Rule {
     this.refusedWrites++;
   }
 
-  /** There may be new items for the evictors of this rule and its parents. */
+  /** Notifies the evictors of this rule and its parents that there may be new items to evict. */
   searchAgain(): void {
     this.evictor?.searchAgain();
     this.coldEvictor?.searchAgain();
@@ -102,7 +107,10 @@ export class Rule {
     return this.evicts ? withOverdraft(limitBytes) : limitBytes;
   }
 
-  /** Whether the rule lets an item with this expiry be evicted; `byDefault` if it leaves that to the cluster's policy. */
+  /**
+   * Whether the rule allows evicting an item with this expiry. Returns `byDefault` if the rule defers to the cluster's
+   * policy.
+   */
   mayEvict(expiryMs: number, byDefault: boolean): boolean {
     if (this.eviction === 'inherited') return byDefault;
     return this.eviction === 'volatile' ? expiryMs !== 0 : this.evicts;

@@ -1,7 +1,7 @@
 /**
- * The rules by key prefix of one shard (docs/decisions/0047-rules-by-prefix.md). It finds the rules of a key, refuses writes
- * beyond their limits, and keeps their usage. A key is subject to every rule that matches it: the one with the longest
- * prefix, and that rule's parents. When the rules change, the shard gets a new object.
+ * A shard's prefix rules (docs/decisions/0047-rules-by-prefix.md). This class finds the rules for a key, rejects writes
+ * that exceed their limits, and tracks their usage. A key is subject to every rule that matches it: the rule with the
+ * longest prefix, and that rule's parents. When the rules change, the shard gets a new instance.
  */
 import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { PREFIX_FULL } from '../encoding/result.js';
@@ -14,12 +14,12 @@ import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-
 import { Rule } from './rule.js';
 
 /**
- * How far a command that drains a queue may go beyond a memory limit (`ShardState.isDraining`). It decides results, so it
- * belongs to the cluster version.
+ * How far a command that drains a queue may exceed a memory limit (`ShardState.isDraining`). It affects command
+ * results, so changing it requires a new cluster version.
  */
 export const DRAIN_OVERDRAFT_BYTES = 4 * 1024 * 1024;
 
-/** What the rules need of the shard in which an item is stored: `ShardState`. */
+/** The part of `ShardState` that the rules need when an item is stored. */
 interface WrittenShard {
   readonly table: Table;
   readonly database: number;
@@ -29,19 +29,19 @@ interface WrittenShard {
 }
 
 export class ShardRules {
-  /** 0 until the shard gets its first rules. It never goes back. */
+  /** 0 until the shard gets its first rules. It never decreases. */
   readonly version: number;
-  /** By prefix, ascending. */
+  /** Sorted by prefix. */
   readonly list: Rule[] = [];
   readonly isEmpty: boolean;
   readonly hasLimits: boolean;
-  /** Whether a rule lets keys go to disk. */
+  /** Whether any rule allows keys to move to disk. */
   readonly hasTier: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
   /** Whether a rule has `redeliver`. */
   readonly redelivers: boolean;
-  /** Set while popped elements are put back, which no limit may prevent. */
+  /** Set while popped elements are put back, because a limit must never prevent that. */
   areLimitsSuspended = false;
   private readonly encodedList: Uint8Array;
   private readonly listDigest = new Digest();
@@ -98,7 +98,7 @@ export class ShardRules {
   /** The rule with the longest prefix that the key `bytes[start, end)` begins with. */
   match(bytes: Uint8Array, start: number, end: number): Rule | null {
     const { list } = this;
-    // The last prefix that doesn't sort behind the key begins with every prefix that matches the key.
+    // The last prefix that doesn't sort after the key starts with every prefix that matches the key.
     let rule: Rule | null = null;
     let order = 0;
     for (let low = 0, high = list.length; low < high;) {
@@ -136,7 +136,7 @@ export class ShardRules {
     return rule?.options.prefix.length === prefix.length ? rule : null;
   }
 
-  /** Whether the item may be evicted; `byDefault` if no rule says so. */
+  /** Whether the item may be evicted. Returns `byDefault` if no rule decides. */
   mayEvict(item: StoredItem, byDefault: boolean): boolean {
     return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
   }
@@ -154,26 +154,29 @@ export class ShardRules {
     return this.hasTier && !item.isCold && item.forest === null && this.ruleOf(item)?.hasDiskRoom === true;
   }
 
-  /** Whether the item may go to disk, and one of its rules has too much in memory and a disk for that. */
+  /** Whether the item may move to disk, and one of its rules is over its memory limit and has a cold tier. */
   isToDemote(item: StoredItem): boolean {
     let rule = this.mayDemote(item) ? this.ruleOf(item) : null;
     while (rule !== null && (rule.diskBytesMax === 0 || rule.excessBytes === 0)) rule = rule.parent;
     return rule !== null;
   }
 
-  /** Whether the item may be without an expiry. */
+  /** Whether the item is allowed to have no expiry. */
   mayPersist(item: StoredItem): boolean {
     return (this.ruleOf(item)?.ttlMs ?? Infinity) === Infinity;
   }
 
-  /** How a full shard ranks the items that rules let go, when the cluster's policy evicts nothing. */
+  /**
+   * The policy that a full shard uses to rank the items that rules make evictable, when the cluster's policy evicts
+   * nothing.
+   */
   get evictionPolicy(): EvictionPolicy {
     if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
     if (this.list.some(({ evicts }) => evicts)) return 'lru';
     return this.hasTier ? 'lfu' : 'none';
   }
 
-  /** Whether a rule that lets items go, or go to disk, has any in memory. */
+  /** Whether any rule that evicts or demotes has items in memory. */
   get hasItemsToEvict(): boolean {
     for (const rule of this.list)
       if (rule.usage.itemsInMemory > 0 && (rule.evicts || rule.hasDiskRoom)) return true;
@@ -188,8 +191,8 @@ export class ShardRules {
   }
 
   /**
-   * To be called before `item` is stored: shortens its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`.
-   * `moved` is an item that the same command removes afterwards; only its key and the length of its value are read.
+   * Call before `item` is stored. Caps its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`. `moved` is an
+   * item that the same command removes afterward. Only its key and value length are read.
    */
   beforePut(shard: WrittenShard, item: StoredItem, moved: StoredItem | null): void {
     const { table, database, timestampMs: nowMs } = shard;
@@ -212,18 +215,18 @@ export class ShardRules {
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
   }
 
-  /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
+  /** Call before the item's value is edited in place and grows by `addedBytes`. Throws `PREFIX_FULL`. */
   beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
     grow(this, this.ruleOf(item), database, item.hash, addedBytes, false, null, false);
   }
 
-  /** To be called before the item is stored with another expiry: shortens that. */
+  /** Call before the item is stored with a new expiry. Caps the expiry at the rule's TTL. */
   beforeExpiry(item: StoredItem, nowMs: number): void {
     const rule = this.ruleOf(item);
     if (rule !== null) limitExpiry(rule, item, nowMs);
   }
 
-  /** Counts an item that is removed (-1), or put back (1), whatever the limits are. */
+  /** Counts an item that is removed (-1) or put back (1), regardless of the limits. */
   count(database: number, item: StoredItem, change: 1 | -1): void {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, item.hash))
@@ -232,7 +235,7 @@ export class ShardRules {
     if (item.isCold) this.countCold(database, item, change);
   }
 
-  /** Counts an item as one that is on disk (1), or is there no more (-1). */
+  /** Counts an item that is added to (1) or removed from (-1) the cold tier. */
   countCold(database: number, item: StoredItem, change: 1 | -1): void {
     const rule = this.ruleOf(item);
     if (rule !== null) addCold(rule, database, item.hash, change * chargeOfItem(item), change);
@@ -272,9 +275,10 @@ function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
 }
 
 /**
- * Chooses the tier of an item that is written, and is counted already. `coldBefore` is the charge of the cold item that it
- * replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader has reserved for it. Another key goes
- * straight to disk when writes come faster than the leader demotes. A large collection is always in memory.
+ * Chooses the tier for an item that is being written and has already been counted. `coldBefore` is the charge of the
+ * cold item that it replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader reserved for
+ * it. Other keys go straight to disk when writes arrive faster than the leader demotes. A large collection always stays
+ * in memory.
  */
 function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore: number): void {
   const { database } = shard;
@@ -293,7 +297,10 @@ function addCold(longest: Rule, database: number, hash: number, bytes: number, i
   longest.searchAgain();
 }
 
-/** Adds `bytes` to the usage of a rule and its parents, or to none of them. A write that adds nothing is never refused. */
+/**
+ * Adds `bytes` to the usage of a rule and all its parents, or to none of them. A write that adds nothing is never
+ * rejected.
+ */
 function grow(
   { areLimitsSuspended }: ShardRules,
   longest: Rule | null,
