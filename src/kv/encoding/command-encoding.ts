@@ -1,5 +1,5 @@
 /**
- * The bytes of a shard's requests, in the log and between nodes (docs/internals/formats.md).
+ * The encoding of a shard's requests, in the log and between nodes (docs/internals/formats.md).
  *
  *   u8 op | u8 flags | u8 database | u8 route tag | [session fields] | operands
  *
@@ -30,7 +30,7 @@
  *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
  *
- * The ops of transactions across shards are in transaction-encoding.ts.
+ * The ops for cross-shard transactions are in transaction-encoding.ts.
  *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */

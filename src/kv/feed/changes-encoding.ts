@@ -8,8 +8,8 @@
  *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
- * Events have their database only if the changes of all databases are wanted. The operands' epoch is the watch's: it has passed the
- * hand-overs with lower attempts, and no others. The result's epoch is the shard's.
+ * Events include their database only if the watch covers all databases. The epoch in the operands is the watch's epoch,
+ * meaning that the watch has passed exactly the hand-overs with lower attempts. The epoch in the result is the shard's.
  */
 import {
   ByteReader,

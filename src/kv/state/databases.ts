@@ -1,10 +1,10 @@
 /**
- * The databases of a shard. Each has a table of its own, so the same key may be in several of them, and an item needs no
- * bytes that say where it belongs. To empty a database or to swap two of them takes constant time, however many items they
- * have. docs/decisions/0042-databases.md has the reasons.
+ * A shard's databases. Each has its own table, so the same key can exist in several databases, and items don't need to
+ * store their database number. Flushing a database or swapping two takes constant time, regardless of their size. See
+ * docs/decisions/0042-databases.md for the rationale.
  *
- * Database 0 always has a table. Another one gets a table from the first write, and loses it while the shard is idle, if it
- * is empty by then.
+ * Database 0 always has a table. Any other database gets a table on its first write, and loses it if it is empty while
+ * the shard is idle.
  */
 import type { ColdItems } from '../cold/cold-items.js';
 import type { ColdTier } from '../cold/cold-tier.js';
@@ -16,7 +16,7 @@ import { Digest, type KeyHasher } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef, Table } from '../table/table.js';
 
-/** Cursors of a sweep: database * this + cursor in its table. */
+/** A sweep cursor is database * HASH_COUNT + the cursor within that database's table. */
 const HASH_COUNT = 2 ** 32;
 
 /** The database whose items `Databases.sweep` visits for this cursor. */
@@ -28,7 +28,7 @@ export function firstCursorOf(database: number): number {
   return database * HASH_COUNT;
 }
 
-/** What INFO says of a database. */
+/** The statistics that INFO reports for a database. */
 export interface DatabaseFigures {
   readonly database: number;
   readonly items: number;
@@ -37,16 +37,16 @@ export interface DatabaseFigures {
   readonly averageExpiryMs: number;
 }
 
-/** What a database without a table looks like. Nothing is ever written to it. */
+/** The stand-in for a database without a table. Nothing is ever written to it. */
 export const EMPTY_TABLE: Table = new CompactTable({ hash32: () => 0 });
 
 export class Databases {
   private readonly tables: (Table | null)[] = new Array<Table | null>(DATABASE_COUNT).fill(null);
-  /** The tables that exist, database 0 first. Most shards have only that one. */
+  /** The tables that exist, starting with database 0. Most shards have only database 0. */
   private existing: Table[];
-  /** Tables that the running transaction has replaced by empty ones, oldest first. */
+  /** Tables that the running transaction has replaced with empty tables, oldest first. */
   private readonly detached: Table[] = [];
-  /** Such tables after the commit, while frozen views still read them. */
+  /** Detached tables that frozen views still read after the commit. */
   private retired: Table[] = [];
   private readonly digest = new Digest();
   /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
@@ -60,12 +60,12 @@ export class Databases {
     this.existing = [first];
   }
 
-  /** The table of a database, to read from it. */
+  /** A database's table, for reading. */
   toRead(database: number): Table {
     return this.tables[database] ?? EMPTY_TABLE;
   }
 
-  /** The table of a database; creates it if there is none. */
+  /** A database's table, for writing. Creates the table if needed. */
   toWrite(database: number): Table {
     const table = this.tables[database] ?? null;
     return table ?? this.createTable(database);
@@ -78,7 +78,7 @@ export class Databases {
     return created;
   }
 
-  /** Lets all tables have cold items. Afterwards a database must be selected again. */
+  /** Enables cold items in all tables. The caller must select a database again afterward. */
   useTier(tier: ColdTier): void {
     this.tier = tier;
     this.tables.forEach((table, database) => this.replace(database, table && new TieredTable(table, tier)));
@@ -108,12 +108,12 @@ export class Databases {
     return this.itemCount - this.coldItemCount;
   }
 
-  /** What evictors choose from: the items in memory, … */
+  /** The items in memory, for evictors to choose from. */
   readonly inMemory: SweepSource = sourceOf(
     () => this.itemsInMemory,
     (cursor, into, visit) => this.sweep(cursor, into, visit),
   );
-  /** … and those on disk. */
+  /** The items on disk, for evictors to choose from. */
   readonly onDisk: SweepSource = sourceOf(
     () => this.coldItemCount,
     (cursor, into, visit) => this.sweep(cursor, into, visit, true),
@@ -144,8 +144,8 @@ export class Databases {
   }
 
   /**
-   * Empties a database, but keeps its items until `releaseDetached`. Returns the function that brings them back; later
-   * changes must be undone first.
+   * Empties a database, but keeps its items until `releaseDetached`. Returns a function that restores them. Later
+   * changes must be undone before it is called.
    */
   detach(database: number): () => void {
     const table = this.toWrite(database);
@@ -196,7 +196,7 @@ export class Databases {
     return sum;
   }
 
-  /** The two lanes of the sum of all items' digests, whatever their databases are. */
+  /** The two lanes of the sum of all items' digests, regardless of their databases. */
   get sumA(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.sumA;
@@ -231,8 +231,9 @@ export class Databases {
   }
 
   /**
-   * Adds the digests of all items to `sum`. Those of another database than 0 are mixed with its number, so that the same
-   * item counts differently there. Those of cold items are added once more, so that replicas also agree on the tiers.
+   * Adds the digests of all items to `sum`. For databases other than 0, the digests are mixed with the database number,
+   * so that the same item hashes differently in each database. Cold items' digests are added a second time, so that
+   * replicas must also agree on the tiers.
    */
   addDigests(sum: Digest): void {
     const first = this.existing[0] as Table;
@@ -276,8 +277,8 @@ export class Databases {
   }
 
   /**
-   * Finds an item by hash and version, and returns its database; -1 when there is none. Items from different shards may have the
-   * same hash and version, so `isWanted` sees each match in `into`. It must not use the tables.
+   * Finds an item by hash and version, and returns its database, or -1 if there is none. Items from different shards
+   * may have the same hash and version, so `isWanted` is called with each match in `into`. It must not use the tables.
    */
   findVersion(hash: number, version: number, into: Item, isWanted: (database: number) => boolean): number {
     let database = 0;
@@ -289,7 +290,7 @@ export class Databases {
     return -1;
   }
 
-  /** Visits the items of one page of one database and tier, as `Table.sweep` does; goes through all databases. */
+  /** Visits one page of items in one database and tier, like `Table.sweep`. Successive calls cover all databases. */
   sweep(cursor: number, into: Item, visit: () => void, isCold = false): number {
     const database = (this.sweptDatabase = databaseOfCursor(cursor));
     const table = isCold ? this.coldItemsOf(database) : (this.tables[database] ?? null);
@@ -301,7 +302,7 @@ export class Databases {
     return 0;
   }
 
-  /** A view of all databases as they are now, one after the other. */
+  /** A point-in-time view that iterates over all databases in turn. */
   freeze(): FrozenDatabases {
     const hotParts: FrozenPart[] = [];
     const coldParts: FrozenPart[] = [];
@@ -316,16 +317,17 @@ export class Databases {
     return new FrozenDatabases([...hotParts, ...coldParts]);
   }
 
-  /** As `Table.maintain`. Afterwards a database must be selected again. */
+  /** See `Table.maintain`. The caller must select a database again afterward. */
   maintain(itemsMax: number): boolean {
     for (let database = 1; database < DATABASE_COUNT && this.existing.length > 1; database++)
       this.dropIfEmpty(database);
     for (const table of this.existing) if (table.compact(itemsMax)) return true;
-    // Once for all tables of the shard: each call continues the search of the last one for shared memory to give back.
+    // Call this once for all of the shard's tables. Each call resumes the previous call's search for shared memory to
+    // release.
     return (this.existing[0] as Table).maintain(itemsMax);
   }
 
-  /** Frees all memory, and ends all frozen views. */
+  /** Frees all memory, and cuts off all frozen views. */
   close(): void {
     for (const table of [...this.existing, ...this.detached, ...this.retired]) table.close();
   }
@@ -361,16 +363,16 @@ export interface FrozenPart {
 }
 
 /**
- * A view of all databases of a shard as they were at one moment, one after the other. Of the items in memory those of database 0
- * are the last. A replica that loads a snapshot then knows how many they are: the header has only the number for all databases.
- * Cold items follow, because they take long to read, and their view keeps no memory meanwhile.
+ * A point-in-time view that iterates over all of a shard's databases in turn. Among the items in memory, database 0
+ * comes last. That lets a replica that loads a snapshot compute database 0's item count, since the header has only the
+ * total. Cold items follow, because they are slow to read and their view pins no memory while it waits.
  */
 export class FrozenDatabases implements FrozenItems {
   private index = 0;
 
   constructor(private readonly parts: readonly FrozenPart[]) {}
 
-  /** The part whose items `next` returns; undefined behind the last. */
+  /** The part whose items `next` returns, or undefined after the last part. */
   get part(): FrozenPart | undefined {
     return this.parts[this.index];
   }

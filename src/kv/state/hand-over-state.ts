@@ -1,8 +1,9 @@
 /**
- * A shard's replicated part of a hand-over (docs/decisions/0110-hand-over.md): whether it is sealed, what it has received, and its
- * strays, which are the keys that it has but doesn't own.
+ * A shard's replicated hand-over state (docs/decisions/0110-hand-over.md): whether the shard is sealed, what it has
+ * received, and its strays, which are the keys that it stores but doesn't own.
  *
- *   u8 flags | u8 routeTag | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing | u8 dropDatabase | [u8 stripeBits | u64 position]
+ *   u8 flags | u8 routeTag | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing
+ *   | u8 dropDatabase | [u8 stripeBits | u64 position]
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
 import { DATABASE_COUNT, FIRST_ROUTE_TAG, malformed } from '../encoding/command-encoding.js';
@@ -13,13 +14,13 @@ const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areStraysUnc
 const HAS_WALK = 1 << FLAGS.length;
 
 export class HandOverState {
-  /** Changes whenever the shard begins or ceases to serve some keys. It outlasts the hand-over. */
+  /** Changes whenever the shard starts or stops serving some keys. It persists after the hand-over. */
   routeTag = FIRST_ROUTE_TAG;
-  /** The shard serves no key that changes its owner, and no command on all its keys. */
+  /** While sealed, the shard serves neither the keys that are changing owners nor commands on all of its keys. */
   isSealed = false;
-  /** It has received everything, so the attempt may commit. It is sealed too. */
+  /** The shard has received everything, so the attempt may commit. A prepared shard is also sealed. */
   isPrepared = false;
-  /** What it has received is incomplete, so the attempt can't commit. */
+  /** The received data is incomplete, so the attempt can't commit. */
   isBroken = false;
   /** The number of `receive` commands of this attempt. */
   receivedCount = 0;
@@ -29,9 +30,12 @@ export class HandOverState {
   /** The keys that become strays if the attempt commits. Known once the shard is prepared. */
   outgoing = new Tally();
 
-  /** The strays are left over, and its leader removes them in steps. */
+  /** The shard has leftover strays, which its leader removes incrementally. */
   isDropping = false;
-  /** The shard lost keys without being prepared, which takes a `shard recover`. It may have more strays than `strays` says. */
+  /**
+   * The shard lost keys without being prepared, which happens only after `shard recover`. It may have more strays than
+   * `strays` counts.
+   */
   areStraysUncounted = false;
   dropDatabase = 0;
   /** Null until the first step in that database. */
@@ -50,7 +54,7 @@ export class HandOverState {
     this.routeTag = this.routeTag === 0xff ? FIRST_ROUTE_TAG + 1 : this.routeTag + 1;
   }
 
-  /** The attempt is over. Whatever strays there are will be dropped. */
+  /** Finishes the attempt. Any strays will be dropped. */
   endAttempt(): void {
     this.isSealed = this.isPrepared = this.isBroken = false;
     this.receivedCount = this.versionFloor = 0;
@@ -65,7 +69,10 @@ export class HandOverState {
     if (!this.isDropping) this.strays = new Tally();
   }
 
-  /** A database was emptied. Returns the function that undoes this; the attempt stays broken. */
+  /**
+   * Called when a database is emptied. Returns an undo function. An attempt that this breaks stays broken after the
+   * undo.
+   */
   onCleared(database: number): () => void {
     const { keys } = this.strays;
     const count = this.strays.keysIn(database);

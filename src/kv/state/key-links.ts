@@ -1,8 +1,9 @@
 /**
- * Notices requests that use keys of several slots together, and keeps a shard's record of them (base/linked-keys.ts).
+ * Detects requests that use keys from several slots together, and maintains the shard's record of them
+ * (base/linked-keys.ts).
  *
- * A request that only repeats what the record says allocates nothing. None of this is charged to the work budget: it takes less
- * time for each key than the check of its slot, which is charged.
+ * A request that is already covered by the record allocates nothing. None of this is charged to the work budget,
+ * because it takes less time per key than the slot check, which is charged.
  */
 import {
   ByteWriter,
@@ -16,7 +17,7 @@ import {
 } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
-/** A link's time is renewed this often at most. */
+/** The minimum interval between renewals of a link's timestamp. */
 const RENEW_MS = 3_600_000;
 const COLON = 0x3a;
 const NO_KEY_YET = -2;
@@ -29,8 +30,8 @@ const FIRST_BYTES = bytesMatching(/\w/);
 const LATER_BYTES = bytesMatching(/[\w.@/:-]/);
 
 /**
- * An immutable record of links. It has one for each first segment, and at most one without a prefix for each database. Links only
- * get wider, so each request that was recorded stays within a single link.
+ * An immutable record of links. It has one link per first key segment, and at most one link without a prefix per
+ * database. Links only ever widen, so each recorded request stays within a single link.
  */
 export class KeyLinks {
   readonly digest = new Digest();
@@ -59,7 +60,7 @@ export class KeyLinks {
       const link = list[i] as LinkedKeys;
       const { prefix } = link;
       if (prefix.length > length || (databases & ~link.databases) !== 0) continue;
-      // A prefix needs a link of its own while there is space, because it must outlast the wider one.
+      // While there is space, a prefix needs its own link, because that link must outlast the wider link.
       if (prefix === '' && length > 0 && list.length <= LINKED_PREFIXES_MAX) continue;
       let at = 0;
       while (at < prefix.length && prefix.charCodeAt(at) === bytes[at]) at++;
@@ -99,7 +100,7 @@ function commonPrefix(a: string, b: string): string {
 export class UsedKeys {
   /** Whether the request needs all its keys in one shard. */
   isTracking = false;
-  /** The request names no keys, so it gets to their shard only if they are placed. */
+  /** The request names no keys, so it reaches the shard that holds them only if they have a placement. */
   needsPlacement = false;
   private slot = NO_KEY_YET;
   private spansSlots = false;
@@ -122,7 +123,7 @@ export class UsedKeys {
     this.spansSlots ||= this.needsPlacement && placements.match(database, bytes, start, end) === undefined;
   }
 
-  /** Adds all keys that match a pattern, and are in this slot or in `ANY_SLOT`. */
+  /** Adds all keys that match a pattern and are in `slot`, which may be `ANY_SLOT`. */
   addPattern(slot: number, database: number, pattern: Uint8Array): void {
     this.addInSlot(slot, database, pattern, 0, pattern.length);
     this.spansSlots ||= slot === ANY_SLOT;
@@ -144,7 +145,7 @@ export class UsedKeys {
     this.databases |= 1 << database;
   }
 
-  /** Ends the request. Returns its link, unless its keys were in one slot, or `known` has the link already. */
+  /** Finishes the request. Returns its link, unless its keys were all in one slot or `known` already has the link. */
   end(known: KeyLinks, nowMs: number): LinkedKeys | null {
     this.isTracking = false;
     if (!this.spansSlots) return null;

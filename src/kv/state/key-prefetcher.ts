@@ -13,7 +13,7 @@ import type { Table } from '../table/table.js';
 export const PREFETCHED_KEYS_MAX = 32;
 /** With fewer keys, too few misses overlap to pay for the extra pass. */
 export const PREFETCHED_KEYS_MIN = 4;
-/** Longer keys are left out, because no request is charged for hashing them here. */
+/** Longer keys are skipped, because the time to hash them here isn't charged to any request. */
 const KEY_BYTES_MAX = 256;
 /** The id of a command, and the length of its first argument. */
 const CALL_HEAD_BYTES = 6;
@@ -62,7 +62,7 @@ export class KeyPrefetcher {
     table.prefetch(this.hashes, this.count);
   }
 
-  /** As `KeyHasher.hash32`, but a key of this round isn't hashed again. */
+  /** Like `KeyHasher.hash32`, but reuses the hashes of this round's keys. */
   hash32(bytes: Uint8Array, start: number, end: number): number {
     if (bytes === this.bytes) {
       const { starts, count } = this;

@@ -1,9 +1,11 @@
 /**
- * Reads the keys that a shard hands over, in batches, while clients go on changing them (docs/decisions/0110-hand-over.md). It exists
- * only on the replica that the coordinator reads from, and is not part of the state.
+ * Reads the keys that a shard hands over, in batches, while clients continue to change them
+ * (docs/decisions/0110-hand-over.md). The sender exists only on the replica that the coordinator reads from, and isn't
+ * part of the replicated state.
  *
- * It walks each database once, and queues the keys that change behind the walk. A batch has the queued keys as they are now, and then
- * the next keys of the walk. Once the walks are done and the queue is empty, the batches add up to exactly the outgoing keys.
+ * It walks each database once, and queues keys that change after the walk has passed them. A batch contains the current
+ * values of the queued keys, followed by the walk's next keys. Once all walks have finished and the queue is empty, the
+ * batches add up to exactly the outgoing keys.
  */
 import {
   ByteReader,
@@ -33,23 +35,32 @@ import { Tree, type Forest } from '../table/tree.js';
 import type { Databases } from './databases.js';
 import type { KeyLinks } from './key-links.js';
 
-/** The work of one batch, in items or records, for the walk and for changes: a millisecond or two, and a few. */
+/**
+ * The work limits per batch, in items or records: a millisecond or two for the walk, and a few milliseconds for
+ * changes.
+ */
 const COPY_WORK_MAX = 2048;
 const CHANGES_WORK_MAX = 16_384;
 const CHANGES_BYTES_MAX = 1024 * 1024;
-/** Reading a cold item costs as much as this many others. */
+/** Reading a cold item costs as much as reading this many in-memory items. */
 const COLD_WORK = 32;
 
-/** The sender gives up when this much is queued, or when it isn't read for this long. */
+/** The sender gives up when this many bytes are queued, or when no batch is read for the time below. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 const IDLE_MS_MAX = 60_000;
 const QUEUE_CHUNK_BYTES = 64 * 1024;
 
-/** The version that was sent is kept of a collection with this charge, or of one that has changed during the copy. */
+/**
+ * The sender keeps the last sent version of a collection that has at least this charge, or that changed during the
+ * copy.
+ */
 const BASE_BYTES_MIN = 64 * 1024;
 const BASES_MAX = 65_536;
 
-/** A string is always sent whole. If one of this length keeps changing, it waits until all other keys have been sent. */
+/**
+ * A string is always sent whole. If a string of at least this length keeps changing, it is postponed until all other
+ * keys have been sent.
+ */
 const POSTPONED_BYTES_MIN = 64 * 1024;
 const POSTPONED_MAX = 65_536;
 
@@ -76,7 +87,7 @@ interface KeptCollection extends KeyName {
   readonly forest: Forest;
 }
 
-/** The keys that are sent for the first time, or the changes. Each has its own limits in a batch. */
+/** One of a batch's two sections: keys that are sent for the first time, or changes. Each lane has its own limits. */
 class Lane {
   out = new ByteWriter(0);
   bytesMax = 0;
@@ -96,28 +107,34 @@ class Lane {
 }
 
 export class KeySender {
-  /** The batches can't be completed any more. */
+  /** Set when the copy can no longer be completed. */
   isBroken = false;
 
   private readonly walks = new Array<HashWalk | null>(DATABASE_COUNT).fill(null);
-  /** Whether a database has had an outgoing key behind its walk. */
+  /** For each database, whether the part that its walk has passed has ever had an outgoing key. */
   private readonly isInvolved = new Array<boolean>(DATABASE_COUNT).fill(false);
-  /** The outgoing keys behind the walks. It is kept apart from what is sent, in order to check that. */
+  /**
+   * Counts the outgoing keys that the walks have passed. It is maintained independently of the batches, in order to
+   * verify them.
+   */
   private readonly tally = new Tally();
-  /** What the running entry has counted, in case it is rolled back: change, database, old version and new version of each. */
+  /**
+   * The current entry's updates to the tally, in case it is rolled back. Each is a change, database, old version and
+   * new version.
+   */
   private readonly counted: number[] = [];
 
   private readonly queue = new KeyQueue();
   private readonly changes = new Lane();
   private readonly copy = new Lane();
-  /** Large and cold items that the walk has passed, and that wait for its lane. */
+  /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy lane. */
   private readonly largeKeys: KeyName[] = [];
-  /** What the target has of some large collections, by hash. */
+  /** The target's current version of some large collections, by hash. */
   private readonly bases = new Map<number, KeptCollection>();
   /** The hashes of long strings that were sent as a change, and those that have changed again since. */
   private readonly resentHashes = new Set<number>();
   private readonly postponed = new Map<number, KeyName>();
-  /** The last batch had no room for new keys. */
+  /** Set if the last batch had no space for new keys. */
   private isCopyDue = false;
   private copiedKeys = 0;
   private readonly item = new Item();
@@ -143,7 +160,9 @@ export class KeySender {
     if (timestampMs - this.idleSinceMs > IDLE_MS_MAX) this.close();
   }
 
-  /** Call before the item with the key of `changed` is stored or removed, as the shard's `lastVersion`. */
+  /**
+   * Call before the item with `changed`'s key is stored or removed. The change's version is the shard's `lastVersion`.
+   */
   onChange(database: number, changed: Item, isRemoval: boolean): void {
     const { hash, keyBytes, keyStart, keyEnd } = changed;
     if (this.walks[database]?.hasPassed(hash) !== true || !this.isOutgoing(database, changed)) return;
@@ -159,7 +178,7 @@ export class KeySender {
     if (this.queue.bytes > QUEUED_BYTES_MAX) this.close();
   }
 
-  /** The changes after this version were undone. Their keys stay queued, which does no harm. */
+  /** Called when the changes after this version are undone. Their keys stay queued, which is harmless. */
   onRollBack(lastVersion: number): void {
     for (const { counted } = this; (counted.at(-4) ?? 0) > lastVersion;) {
       const [, database = 0, oldVersion = 0, newVersion = 0] = counted.splice(-4);
@@ -167,7 +186,7 @@ export class KeySender {
     }
   }
 
-  /** The database was emptied, or swapped with another. */
+  /** Called when the database is emptied or swapped with another. */
   onReplaced(database: number): void {
     if (this.isInvolved[database] === true) this.close();
     this.walks[database] = null;
@@ -204,14 +223,14 @@ export class KeySender {
 
   // ---- batches
 
-  /** The batch after the one with this token, which may have been asked for before. Null if this sender doesn't know the token. */
+  /** The batch after the one with this token. The request may be a retry. Returns null if the token is unknown. */
   batchAfter(token: number, copyBytesMax: number): Uint8Array | null {
     if (this.isBroken) return null;
     this.idleSinceMs = null;
     if (token !== this.token) return token === this.previousToken ? this.batch : null;
     const { changes, copy, shard } = this;
     this.copiedKeys = 0;
-    // One value may be nearly as large as a command can be, so the lanes take turns while the changes are large.
+    // A single value can be nearly as large as a whole command, so the lanes take turns while the changes are large.
     changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
     this.sendChanges();
     const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;
@@ -265,8 +284,8 @@ export class KeySender {
   }
 
   /**
-   * The database to walk; -1 when all are done. The largest comes first, so that a small one that is flushed often has little time
-   * to break the copy.
+   * The next database to walk, or -1 when all are done. The largest comes first, so that a small, frequently flushed
+   * database has little time to break the copy.
    */
   private nextDatabase(): number {
     const begun = this.walks.findIndex((walk) => walk?.isDone === false);
@@ -323,11 +342,14 @@ export class KeySender {
       } else putItem(copy.out, database, item);
       return !copy.isFull;
     });
-    // Empty stripes cost something too.
+    // Empty stripes also take time.
     copy.workLeft -= COLD_WORK;
   }
 
-  /** Sends the key as it is now, unless it has changed since `version`: then it is queued again further on. */
+  /**
+   * Sends the key's current value, unless the key has changed since `version`, in which case it has a later entry in
+   * the queue.
+   */
   private sendKey(lane: Lane, name: KeyName, version: number): void {
     const { item, bases } = this;
     const { database, hash, key } = name;
@@ -437,7 +459,7 @@ function putItem(w: ByteWriter, database: number, item: Item): void {
   endRecord(w, at);
 }
 
-/** Sends one version of a large collection, as edits of the version that the target has. It takes one record in each batch. */
+/** Sends one version of a large collection, as edits to the target's version. It uses one record in each batch. */
 class Transfer implements TreeEdits {
   /** The key has changed again, and has to be queued when this version is complete. */
   isOutdated = false;
@@ -514,7 +536,7 @@ class Transfer implements TreeEdits {
   }
 }
 
-/** The keys that have changed, oldest first, in buffers. `shift` fills the fields. */
+/** The changed keys, oldest first, stored in buffers. `shift` fills the fields. */
 class KeyQueue implements KeyName {
   database = 0;
   hash = 0;
@@ -522,7 +544,7 @@ class KeyQueue implements KeyName {
   key: Uint8Array = new Uint8Array(0);
   bytes = 0;
   private chunks: ByteWriter[] = [];
-  /** In the first chunk. */
+  /** The read position in the first chunk. */
   private position = 0;
   private readonly reader = new ByteReader(this.key);
 

@@ -1,6 +1,6 @@
 /**
- * Whether a shard refuses the writes of clients, and which writer is excepted (docs/decisions/0057-read-only-cluster.md). This is
- * replicated state, so each write comes either before or after a switch, at the same place on all replicas.
+ * Whether a shard rejects client writes, and which writer is exempt (docs/decisions/0057-read-only-cluster.md). This is
+ * replicated state, so all replicas agree on whether each write comes before or after a mode change.
  *
  *   u64 version | u8 isOn | u64 writer
  */
@@ -8,10 +8,10 @@ import { ShortBytesError, type ByteReader, type ByteWriter } from '../../base/in
 import { beginCommand, Op } from '../encoding/command-encoding.js';
 
 export interface ReadOnlyMode {
-  /** The map version from which the mode was taken; 0: the shard was never switched. */
+  /** The map version that the mode came from, or 0 if the shard's mode has never changed. */
   readonly version: number;
   readonly isOn: boolean;
-  /** The token of the one program that may write all the same; 0: there is none. */
+  /** The token of the only program that may still write, or 0 if there is none. */
   readonly writer: number;
 }
 

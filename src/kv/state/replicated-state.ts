@@ -1,8 +1,8 @@
 /**
- * The view of a shard that commands get. It has only what is equal on all replicas, so a command that reads anything else,
- * such as access statistics, the change feed or the table's layout, does not compile.
+ * The view of a shard that commands get. It exposes only what is identical on all replicas, so a command that reads
+ * anything else, such as access statistics, the change feed or the table's layout, doesn't compile.
  *
- * Add a member only if it returns the same on every replica, also after a restart and after a snapshot was loaded.
+ * Add a member only if it returns the same value on every replica, even after a restart or after loading a snapshot.
  */
 import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';

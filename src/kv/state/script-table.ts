@@ -1,9 +1,9 @@
 /**
- * The scripts that a shard stores, so that commands can name them by digest (docs/decisions/0041-scripts.md). This is
- * replicated state. It is a cache that clients never see: SCRIPT EXISTS and SCRIPT FLUSH don't touch it.
+ * The scripts that a shard stores, so that commands can refer to them by digest (docs/decisions/0041-scripts.md). This
+ * is replicated state. It is a cache that is invisible to clients: SCRIPT EXISTS and SCRIPT FLUSH don't touch it.
  *
- * A script stays for at least `SCRIPT_KEPT_MS` of log time after it was stored or renewed. Nodes rely on that when they leave
- * out its text. After that it may be dropped to make room for another script.
+ * A script is kept for at least `SCRIPT_KEPT_MS` of log time after it is stored or renewed. Nodes rely on this when
+ * they omit its text. After that, it may be dropped to free space for another script.
  *
  *   snapshot: 20 bytes digest | u64 renewedMs | u32 length | text
  */
@@ -29,7 +29,7 @@ export class ScriptTable {
   /** The sum of the scripts' hashes, in two lanes. */
   sumA = 0;
   sumB = 0;
-  /** In the order of their renewals. */
+  /** Ordered by renewal time. */
   private readonly scripts = new Map<string, StoredScript>();
 
   constructor(private readonly limits: Readonly<typeof SCRIPT_LIMITS> = SCRIPT_LIMITS) {}
@@ -38,7 +38,9 @@ export class ScriptTable {
     return this.scripts.get(digest);
   }
 
-  /** Stores or renews a script; with `text` null it can only renew one. Returns whether the table has it now. */
+  /**
+   * Stores or renews a script. If `text` is null, it can only renew. Returns whether the script is now in the table.
+   */
   store(digest: string, text: Uint8Array | null, nowMs: number): boolean {
     const known = this.scripts.get(digest);
     if (known !== undefined) {
@@ -64,7 +66,10 @@ export class ScriptTable {
     });
   }
 
-  /** Reads one script that `encode` wrote. Returns false if the table can't have had it. Throws `ShortBytesError`. */
+  /**
+   * Reads one script that `encode` wrote. Returns false if the script can't have come from a valid table. Throws
+   * `ShortBytesError`.
+   */
   load(reader: ByteReader): boolean {
     const digest = readDigest(reader);
     const renewedMs = reader.u64();

@@ -1,8 +1,8 @@
 /**
- * One shard's state. An item is expired, and absent for every command, once its expiry is at or before the timestamp of
- * the last applied entry. No clock is asked, so every replica decides the same.
+ * One shard's state. An item is expired, and invisible to every command, once its expiry is at or before the timestamp
+ * of the last applied entry. The state never reads a clock, so every replica makes the same decision.
  *
- * Invariants: `timestampMs` and `lastVersion` never go back; the version of every item that the shard owns is at most
+ * Invariants: `timestampMs` and `lastVersion` never decrease; the version of every item that the shard owns is at most
  * `lastVersion`. Two items have the same version only if one of them was handed over from another shard.
  */
 import {
@@ -70,24 +70,24 @@ import { NEVER_READ_ONLY } from './read-only.js';
 import { NO_LINKS } from './key-links.js';
 import { ShardTransactions } from './shard-transactions.js';
 
-/** What a shard's state begins with. */
+/** The initial parameters of a shard's state. */
 export interface StateSeed extends SlotRange {
   /** Seed of the table's hash, which is the same in all shards of a cluster. */
   readonly hashSeed: number;
 }
 
 export const SHARD_LIMITS = { ...WORK_LIMITS, ...SCRIPT_LIMITS };
-/** Limits that decide results, so all replicas of a shard must have the same ones. */
+/** These limits affect command results, so they must be the same on all of a shard's replicas. */
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
 const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
-/** Undoing a flush needs an empty table and the usage of each rule: about this many bytes for each step that it costs. */
+/** Undoing a flush needs an empty table and each rule's usage, which take about this many bytes per step charged. */
 const UNDO_BYTES_PER_STEP = 8;
 /** A table that is kept for an undo holds a whole segment, however few items it has. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
-/** The state of a request that `rollBack` returns to. */
+/** The point in a request that `rollBack` returns to. */
 export interface Savepoint {
   readonly changeCount: number;
   readonly lastVersion: number;
@@ -95,11 +95,11 @@ export interface Savepoint {
 
 export class ShardState {
   readonly databases: Databases;
-  /** The database that the present command uses, … */
+  /** The database that the current command uses. */
   database = 0;
-  /** … and its table. */
+  /** The selected database's table. */
   table: Table;
-  /** The cluster version that this shard's log has reached (`raiseVersion`). It never goes back. */
+  /** The cluster version that this shard's log has reached (`raiseVersion`). It never decreases. */
   clusterVersion = KNOWN_VERSIONS.max;
   /** The highest timestamp of an applied entry, in milliseconds since the epoch. */
   timestampMs = 0;
@@ -118,33 +118,36 @@ export class ShardState {
   readonly transactions = new ShardTransactions();
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
-  /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
+  /** Observes reads and writes to choose items to evict. Null while eviction is off. Not part of the state. */
   evictor: Evictor | null = null;
-  /** Whether the eviction policy is about how often keys are used, also while there is no evictor. Not part of the state. */
+  /** Whether the eviction policy is frequency-based, even while there is no evictor. Not part of the state. */
   countsUses = false;
-  /** Records every change, before it is made. Not part of the state; while a snapshot is loaded nothing is recorded. */
+  /** Records every change before it is made, except while a snapshot is being loaded. Not part of the state. */
   feed = new ChangeFeed(NO_FEED);
-  /** The items of the feed's events before this version may be in other databases by now. Not part of the state. */
+  /** Items from feed events before this version may have moved to other databases since. Not part of the state. */
   swapVersion = 0;
-  /** Measures how keys are used; null while that is off. Not part of the state. */
+  /** Samples key usage. Null while sampling is off. Not part of the state. */
   sampler: KeySampler | null = null;
   /** Not part of the state. */
   readonly keptVersions = new KeptVersions();
-  /** Whether a client waits at this replica for the command that runs. Only there does the sampler count it. */
+  /**
+   * Whether a client is waiting on this replica for the running command. Only that replica's sampler counts the
+   * command.
+   */
   hasCaller = false;
-  /** Set while a read command runs: only its lookups count as reads for eviction. */
+  /** Set while a read command runs. Only lookups by read commands count as reads for eviction. */
   isReading = false;
 
   /**
-   * Set once a command takes from a collection. It may have to store something to do so, as LMOVE does, and may exceed memory
-   * limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
+   * Set once a command pops from a collection. The command may have to store something to do so, as LMOVE does, and may
+   * exceed memory limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
    */
   isDraining = false;
-  /** The item that the last successful `find` found, or that a scan of the table shows. */
+  /** The result of the last successful `find`, or the current item during a table scan. */
   readonly found = new Item();
   /** The item that `putDraft` stores; the caller fills in key, value and expiry. */
   readonly draft = new Item();
-  /** The data of the entry that is being applied, which never changes; null between entries. */
+  /** The immutable data of the entry that is being applied. Null between entries. */
   entryData: Uint8Array | null = null;
   /** Set by `find` and `isLive`; cleared when a read begins. See `find`. */
   needsTime = false;
@@ -179,7 +182,7 @@ export class ShardState {
     this.table = this.databases.toWrite(0);
   }
 
-  /** Every command selects its database before it uses the state. A command that only reads says so. */
+  /** Every command selects its database before it uses the state. A read-only command passes `isRead`. */
   select(database: number, isRead = false): void {
     if (database === this.database && (isRead || this.table !== EMPTY_TABLE)) return;
     const { databases } = this;
@@ -187,7 +190,7 @@ export class ShardState {
     this.database = database;
   }
 
-  /** The sum of the items' charges: what they take of the shard's memory. */
+  /** The sum of the items' charges, which is the shard's accounted memory usage. */
   get charge(): number {
     const { databases } = this;
     const charge = databases.contentBytes + ITEM_CHARGE_BYTES * databases.itemCount;
@@ -204,8 +207,8 @@ export class ShardState {
   }
 
   /**
-   * Whether one more item with this charge may be in the memory of a shard with a cold tier. It may exceed the budget by a
-   * sixteenth, until the leader has moved other items to disk.
+   * Whether a shard with a cold tier can keep another item with this charge in memory. The shard may exceed its budget
+   * by a sixteenth until the leader has moved other items to disk.
    */
   hasRoomInMemory(charge: number): boolean {
     const { budget } = this;
@@ -219,7 +222,7 @@ export class ShardState {
     if (rules.hasTier) this.useTier();
   }
 
-  /** The new rules take over the usage of present rules with the same prefixes. */
+  /** The new rules inherit the usage of existing rules with the same prefixes. */
   replaceRules(list: RuleList): void {
     this.setRules(new ShardRules(list, this.rules));
   }
@@ -285,7 +288,7 @@ export class ShardState {
     this.handOver.isSealed = true;
   }
 
-  /** Commits or ends the running attempt, if there is one. The epoch must be higher than the present one. */
+  /** Commits or aborts the running attempt, if there is one. The epoch must be higher than the current epoch. */
   setOwnership(ownership: Ownership): void {
     const { handOver, ownership: former } = this;
     const gainsKeys = !containsKeys(former, ownership);
@@ -294,7 +297,7 @@ export class ShardState {
       handOver.strays = handOver.outgoing;
       if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
     } else if (gainsKeys && (handOver.isDropping || handOver.strays.keyCount > 0)) {
-      // The shard was recovered from a replica that had only a part of the copy, in which collections may be half built.
+      // The shard was recovered from a replica that had only part of the copy, so its collections may be incomplete.
       handOver.isBroken = true;
       handOver.isPrepared = false;
       if (!handOver.isDropping) handOver.restartDropping();
@@ -322,14 +325,14 @@ export class ShardState {
     this.links = this.links.with(links, this.timestampMs);
   }
 
-  /** From now on the shard may have cold items. */
+  /** Enables cold items in this shard. */
   useTier(): void {
     if (this.databases.tier !== null) return;
     this.databases.useTier(new ColdTier(this.cold, this));
     this.table = this.databases.toWrite(this.database);
   }
 
-  /** An entry begins, whose time stamp is `timestampMs`. */
+  /** Starts applying an entry with this timestamp. */
   beginEntry(timestampMs: number): void {
     this.editCosts.beginEntry(this.lastVersion);
     this.advanceTime(timestampMs);
@@ -344,7 +347,7 @@ export class ShardState {
     this.timestampMs = timestampMs;
   }
 
-  /** Ends all sessions that were granted up to this time, and all positions in the change feed. */
+  /** Invalidates all sessions that were granted up to this time, and all change feed positions. */
   beginNewHistory(grantedMs: number): void {
     this.sessions.refuseUpTo(grantedMs);
     this.feed.restartAt(this.feed.index, this.feed.term);
@@ -355,11 +358,12 @@ export class ShardState {
   }
 
   /**
-   * Finds the item with this key, unless it is expired. An item that is live in the applied state but expired at `nowMs`,
-   * the leader's clock, sets `needsTime`: the read must wait until the log's time has got there. Otherwise a later leader
-   * with a slower clock could return an item that this read reported as expired.
+   * Finds the item with this key, unless it is expired. If the item is live in the applied state but expired at `nowMs`
+   * (the leader's clock), this sets `needsTime`, and the read must wait until the log's time reaches `nowMs`. Otherwise
+   * a later leader with a slower clock could return an item that this read reported as expired.
    *
-   * A cold value has only its length until `loadFound`, so that the caller can charge for it first.
+   * For a cold value, only the length is loaded until `loadFound` is called, so that the caller can charge for the read
+   * first.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
@@ -385,7 +389,7 @@ export class ShardState {
     found.show(must(cold.find(found.hash, found.keyBytes, found.keyStart, found.keyEnd), 'the found item'));
   }
 
-  /** A command has called `find`. */
+  /** Called after a command has called `find`. */
   onLookup(lookup: KeyLookup, isThere: boolean): void {
     if (this.hasCaller) this.sampler?.onLookup(lookup, isThere);
   }
@@ -395,7 +399,7 @@ export class ShardState {
     this.isReading = isReading;
   }
 
-  /** Visits the items of a database as `Table.scan` does, in `found`. A cold value has only its length. */
+  /** Visits a database's items in `found`, like `Table.scan`. For a cold value, only the length is loaded. */
   scan(database: number, fromHash: number, visit: () => boolean): void {
     const { found, work } = this;
     work.spend(SCAN_START_STEPS);
@@ -406,7 +410,10 @@ export class ShardState {
     this.databases.toRead(database).scan(fromHash, found, chargedVisit, false);
   }
 
-  /** Finds the item with this key and hash in a database, expired or not. A cold value has only its length. */
+  /**
+   * Finds the item with this key and hash in a database, even if it is expired. For a cold value, only the length is
+   * loaded.
+   */
   findStored(database: number, hash: number, bytes: Uint8Array, start: number, end: number): boolean {
     return this.databases.toRead(database).find(hash, bytes, start, end, this.found, false);
   }
@@ -448,8 +455,8 @@ export class ShardState {
   }
 
   /**
-   * Writes bytes over the value that was found, from `offset` on, under a new version. Returns false, and does nothing, where
-   * `putDraft` is as cheap. Throws `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
+   * Overwrites part of the found value, starting at `offset`, under a new version. Returns false without doing anything
+   * if `putDraft` would be just as cheap. Throws `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
    */
   editFound(offset: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { found, evictor, table } = this;
@@ -468,8 +475,9 @@ export class ShardState {
   }
 
   /**
-   * The trees of the large collection that was found, to be changed in place and then stored with `putDraft`. Null if the
-   * change may have to be taken back: the caller must then change a clone. This is the same on every replica.
+   * Returns the found large collection's trees, for the caller to change in place and then store with `putDraft`.
+   * Returns null if the change may have to be rolled back, in which case the caller must change a clone. Every replica
+   * makes the same choice.
    */
   forestToEdit(): Forest | null {
     const { found, journal, rules } = this;
@@ -477,14 +485,14 @@ export class ShardState {
     return this.table.forestToEdit(found);
   }
 
-  /** Gives the item that was found another expiry (0: none), and a new version. */
+  /** Gives the found item a new expiry (0 for none) and a new version. */
   putFoundWithExpiry(expiryMs: number): void {
     const { found } = this;
     found.expiryMs = expiryMs;
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, EventName.ofKind);
-    // A large item has a buffer of its own, which nothing writes to once the item is replaced.
+    // A large item has its own buffer, which is never written to after the item is replaced.
     found.isValueLasting = this.table.canEdit(found);
     this.chargeWrite(found);
     this.table.putAtLookup(found);
@@ -495,7 +503,7 @@ export class ShardState {
     if (this.table.canEdit(item)) this.editCosts.onLargeValueWritten(item);
   }
 
-  /** Removes the item that was found; `kind` says why. A removal uses up a version, as every change does. */
+  /** Removes the found item, with `kind` as the reason. Like every change, a removal consumes a version. */
   removeFound(kind: EventKind, name: EventName = EventName.ofKind): void {
     this.lastVersion++;
     this.onChange(kind, this.found, name);
@@ -504,7 +512,10 @@ export class ShardState {
     this.table.remove(this.found);
   }
 
-  /** Moves the item that was found to the other tier. Clients see no change, so it keeps its version, and has no event. */
+  /**
+   * Moves the found item to the other tier. This is invisible to clients, so the item keeps its version and there is no
+   * event.
+   */
   moveFound(): void {
     const { found, rules, database } = this;
     rules.count(database, found, -1);
@@ -515,7 +526,7 @@ export class ShardState {
     this.table.put(found);
   }
 
-  /** To be called before each change of an item, which gets the version `lastVersion`. */
+  /** Call before each change to an item. The change gets the version `lastVersion`. */
   private onChange(kind: EventKind, item: Item, name: EventName): void {
     this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
     this.sender?.onChange(this.database, item, kind !== EventKind.set && kind !== EventKind.expiry);
@@ -523,7 +534,7 @@ export class ShardState {
     else this.journal.saveItem(kind, name, item);
   }
 
-  /** Finds an item as `Databases.findVersion` does, in `found`, and selects its database, so that it can be removed. */
+  /** Like `Databases.findVersion`, but puts the item in `found` and selects its database, so that it can be removed. */
   findVersion(hash: number, version: number, isWanted: (database: number) => boolean): boolean {
     const database = this.databases.findVersion(hash, version, this.found, isWanted);
     if (database < 0) return false;
@@ -565,7 +576,8 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // The other shards may get their part of the SWAPDB too late, and a shard can't swap only the keys that it has taken over.
+    // Other shards may apply their part of the SWAPDB too late, and a shard can't swap only the keys that it has taken
+    // over.
     this.handOver.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);
@@ -582,7 +594,7 @@ export class ShardState {
     this.swapVersion = this.lastVersion;
   }
 
-  /** To be called after tables were replaced. `event` has the key of the event. */
+  /** Call after replacing tables. `event` holds the event's key. */
   private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
     const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
     selectAgain();
@@ -594,7 +606,7 @@ export class ShardState {
     });
   }
 
-  /** Drops what a request that will never finish has saved. */
+  /** Drops the undo journal of a request that will never finish. */
   dropJournal(): void {
     this.journal?.clear();
     this.journal = null;
@@ -605,14 +617,14 @@ export class ShardState {
     return this.journal !== null;
   }
 
-  /** From now on changes can be rolled back, until the request calls `commit`. Savepoints may be nested. */
+  /** Allows the following changes to be rolled back, until the request calls `commit`. Savepoints may be nested. */
   savepoint(): Savepoint {
     this.journal = this.keptJournal ??= new UndoJournal(this);
     this.journal.savepointVersion = this.lastVersion;
     return { changeCount: this.journal.length, lastVersion: this.lastVersion };
   }
 
-  /** Undoes the changes since the savepoint. Afterwards a database must be selected again. */
+  /** Undoes the changes since the savepoint. The caller must select a database again afterward. */
   *rollBack({ changeCount, lastVersion }: Savepoint): Pausable<void> {
     const journal = this.journal as UndoJournal;
     while (journal.length > changeCount) {

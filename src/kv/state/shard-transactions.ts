@@ -1,11 +1,12 @@
 /**
- * A shard's share of the transactions across shards (docs/decisions/0116-transactions-across-shards.md): the parts that it has
- * prepared, their locks, and the commits that it has decided as their home. All of it is replicated. In a snapshot:
+ * A shard's state for cross-shard transactions (docs/decisions/0116-transactions-across-shards.md): the parts that it
+ * has prepared, their locks, and the commits that it has decided as the home shard. All of it is replicated. The
+ * snapshot records are:
  *
  *   u8 0 | u64 floor
  *   u8 1 | id | u64 map version | u16 count | u32 participant…
- *   u8 2 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs | u64 version
- *        | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
+ *   u8 2 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
+ *        | u64 version | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
 import { ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
 import { expectEnd, malformed, putKey, readFlag, readKey } from '../encoding/command-encoding.js';
@@ -34,9 +35,9 @@ export interface PreparedPart extends LockSet, PartMoment {
   readonly home: GroupId;
   /** What the part will add to the shard's charge. */
   readonly reservedBytes: number;
-  /** The beginnings of its first few keys, for people. */
+  /** The first bytes of the part's first few keys, for display. */
   readonly keyNames: readonly Uint8Array[];
-  /** Its requests; empty if they change nothing. */
+  /** The part's requests. Empty if they change nothing. */
   readonly part: Uint8Array;
 }
 
@@ -47,7 +48,7 @@ export interface CommitRecord {
   readonly participants: readonly GroupId[];
 }
 
-/** A record with its bytes in a snapshot, and their digest. */
+/** A record's snapshot encoding, and the digest of those bytes. */
 interface Encoded {
   readonly bytes: Uint8Array;
   readonly a: number;
@@ -69,13 +70,13 @@ export class ShardTransactions {
   hasLocks = false;
   /** Whether the shard has ever taken part in a transaction. */
   isUsed = false;
-  /** No transaction with a sequence up to this one can commit here any more. */
+  /** Transactions with a sequence up to this value can no longer commit in this shard. */
   floor = 0;
   readonly locks = new LockTable();
   /** The length of all prepared parts, and the sum of their `reservedBytes`. */
   preparedBytes = 0;
   reservedBytes = 0;
-  /** Grows whenever locks go. Not part of the state. */
+  /** Increases whenever locks are released. Not part of the state. */
   releaseCount = 0;
   /** The sums of the digests of all records. */
   sumA = 0;
@@ -91,17 +92,20 @@ export class ShardTransactions {
     return this.records;
   }
 
-  /** The answer is final only while a participant still has the part: the record is dropped after that. */
+  /**
+   * The result is reliable only while a participant still has its part, because the commit record is dropped after
+   * that.
+   */
   isCommitted(id: TransactionId): boolean {
     return this.records.has(transactionKeyOf(id));
   }
 
-  /** Whether the keys with this hash must stay as they are. */
+  /** Whether the keys with this hash are locked against changes. */
   isLocked(hash: number): boolean {
     return this.hasLocks && this.locks.blocksKey(lockOf(hash), false);
   }
 
-  /** Copies the part, and replaces an earlier one of the transaction. */
+  /** Copies the part, replacing any earlier part of the same transaction. */
   prepare(prepared: PreparedPart): void {
     const { locks, keyNames, part } = prepared;
     const w = new ByteWriter(128 + 4 * locks.length + part.length);
@@ -165,7 +169,7 @@ export class ShardTransactions {
   }
 
   /**
-   * Adds one such record, and keeps its bytes.
+   * Loads one record that `encode` wrote, and keeps a reference to its bytes.
    * @throws ShortBytesError
    */
   load(bytes: Uint8Array): void {
@@ -191,7 +195,7 @@ export class ShardTransactions {
       return this.sum(record, 1);
     }
     if (kind !== Kind.prepared) throw malformed(`transaction record ${kind}`);
-    // The order of these fields is that of the bytes.
+    // These fields must stay in the order in which they are encoded.
     const prepared = {
       id,
       mapVersion,

@@ -14,18 +14,18 @@
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
  *   if any:       u8 3 (sessions) and u8 21 (kept), see sessions.ts; before the items
- *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
- *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
- *   behind them:  u8 5 (cold items) | u8 database | items as above
+ *   all others:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
+ *   before them:  u8 4 (items of a database other than 0) | u8 database | u64 items in it | items as above
+ *   after them:   u8 5 (cold items) | u8 database | items as above
  *
- * The value length of a collection has bit 31 set, and is followed by u8 type. That of a large collection is 0, and its value is
+ * A collection's value length has bit 31 set, and is followed by u8 type. A large collection has length 0 and this value:
  *
  *   u8 trees | (u8 isSorted | u32 records)… | (u8 length, or 255 and u32 length | record)…
  *
  * The records may continue in the next chunks of the same kind, before their first item.
  *
- * `itemCount` and the sums are those of all databases and both tiers. At the end the loaded state must have the same. So a lost, repeated or damaged
- * chunk is found even if the checks of the transport missed it.
+ * `itemCount` and the sums cover all databases and both tiers. The loaded state must match them at the end, so a
+ * lost, duplicated or corrupt chunk is detected even if the transport's checks missed it.
  */
 import {
   assert,
@@ -75,10 +75,10 @@ const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
-/** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
+/** Each cold item needs a disk read, and nothing else runs while a chunk is being built. */
 const CHUNK_COLD_ITEMS_MAX = 512;
 
-/** Reads a frozen view of the state, while the state goes on changing. */
+/** Reads a frozen view of the state while the state continues to change. */
 export class KvSnapshotSource implements SnapshotSource {
   /** Chunks that come before the items, in reverse order. */
   private readonly head: Uint8Array[];
@@ -112,7 +112,7 @@ export class KvSnapshotSource implements SnapshotSource {
     return null;
   }
 
-  /** Writes a chunk with the next items of the part; false when there are none. */
+  /** Writes a chunk with the part's next items. Returns false if none are left. */
   private writeItems({ database, isCold, items, itemCount }: FrozenPart, bytesMax: number): boolean {
     const { writer, item, record } = this;
     if (this.records !== null) this.checkIsWhole();
@@ -176,7 +176,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private coldItemCount = 0;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly item = new Item();
-  /** The large collection whose records are being read into `item`, and how many each of its trees must have. */
+  /**
+   * The large collection whose records are being read into `item`, and the expected record count of each of its trees.
+   */
   private partial: { readonly forest: Forest; readonly counts: number[]; readonly database: number } | null =
     null;
 
@@ -312,7 +314,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private selectDatabase(reader: ByteReader, kind: number, state: ShardState): void {
     const isFirst = kind === CHUNK_ITEMS;
     const database = isFirst ? 0 : reader.u8();
-    // Database 0 comes last, and has the rest.
+    // Database 0 comes last, and has all remaining items.
     const itemCount = isFirst
       ? this.expected.itemCount - this.coldItemCount - state.databases.itemCount
       : reader.u64();
@@ -400,8 +402,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
   }
 
   /**
-   * Every item of a snapshot must pass here: backups are read by a subclass (`SnapshotReader`). The header has the usage of the
-   * rules without the part that is on disk, which is counted here.
+   * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
+   * backups. The rule usage in the header doesn't include the cold tier's figures, so they are counted here.
    */
   protected addItem(state: ShardState, item: Item): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
@@ -484,7 +486,7 @@ function encodeScripts({ scripts }: ShardState): Uint8Array[] {
   return scripts.encode().map((script) => concatBytes([Uint8Array.of(CHUNK_SCRIPT), script]));
 }
 
-/** The sums of the digests of all items, which depend on their databases, too. */
+/** The sums of all items' digests, which also depend on each item's database. */
 function digestsOf({ databases }: ShardState): { a: number; b: number } {
   const sum = new Digest();
   databases.addDigests(sum);
@@ -526,7 +528,10 @@ function refuseIf(condition: boolean, what: string): void {
 export class SnapshotReader extends KvSnapshotLoader {
   private itemsRead = 0;
 
-  /** The item, and the trees of a large collection, are valid during the call. Without `buildsTrees` they have only their sizes, and take no memory. */
+  /**
+   * The item, and a large collection's trees, are valid only during the callback. Without `buildsTrees`, the trees have
+   * only their sizes and use no memory.
+   */
   constructor(
     private readonly onItem: (database: number, item: Item) => void,
     private readonly buildsTrees = true,
@@ -548,7 +553,7 @@ export class SnapshotReader extends KvSnapshotLoader {
   }
 
   protected override prepareTier(): void {
-    // Nor is a cold one.
+    // No cold item is stored either.
   }
 
   protected override addRecord(tree: Tree, bytes: Uint8Array, start: number, end: number): void {

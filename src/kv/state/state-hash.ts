@@ -1,4 +1,7 @@
-/** The hash of a shard's whole state, by which replicas are compared: computing it, its recent history, and verifying it. */
+/**
+ * Computes and verifies the hash of a shard's whole state, and keeps its recent history. The hash is used to compare
+ * replicas.
+ */
 import { ByteWriter, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
@@ -8,7 +11,10 @@ import type { FrozenItems } from '../table/table.js';
 import { chargeOfRecord, ForestWalk, Summary, type Forest } from '../table/tree.js';
 import type { ShardState } from './shard-state.js';
 
-/** Leaves the hash in the digest's two lanes. It takes constant time: the digests of items and sessions are kept as sums. */
+/**
+ * Leaves the hash in the digest's two lanes. This takes constant time, because item and session digests are kept as
+ * running sums.
+ */
 export function hashState(state: ShardState, digest: Digest): void {
   digest.begin();
   digest.integer(state.clusterVersion);
@@ -69,9 +75,9 @@ const NOTES_MAX = 1000;
 const NOTES_MIN = 8;
 
 /**
- * The hash of the state after each of the last 1,000 entries, so that replicas can compare their states at one index
- * although each has applied a different number of entries. It is a ring that grows as it is used, since there may be
- * thousands of shards. Indexes must be recorded in ascending order.
+ * The state hash after each of the last 1,000 entries. It lets replicas compare their states at the same index even
+ * though they have applied different numbers of entries. The ring buffer grows on demand, since there may be thousands
+ * of shards. Indexes must be recorded in ascending order.
  */
 export class StateHashHistory {
   private indexes = new Float64Array(0);
@@ -88,7 +94,7 @@ export class StateHashHistory {
     this.b[at] = b;
   }
 
-  /** Returns the hash of the state at this index; null when it was not kept. */
+  /** Returns the state hash at this index, or null if it isn't in the history. */
   hashAt(index: LogIndex): string | null {
     const capacity = this.indexes.length;
     // Searches from the newest hash, since callers mostly ask for recent entries.
@@ -116,7 +122,7 @@ export class StateHashHistory {
     return w.take();
   }
 
-  /** A snapshot replaced the state. */
+  /** Called when a snapshot replaces the state. */
   clear(): void {
     this.made = 0;
   }
@@ -142,17 +148,17 @@ function hex32(value: number): string {
   return (value >>> 0).toString(16).padStart(8, '0');
 }
 
-/** Bounds of one step: some tenths of a millisecond. */
+/** These limits keep a step to a few tenths of a millisecond. */
 const STEP_BYTES_MAX = 16 * DIGEST_BLOCK_BYTES;
 const STEP_ITEMS_MAX = 256;
 /** Hashing a record costs about as much as hashing this many more bytes. */
 const RECORD_COST_BYTES = 48;
 
 /**
- * Hashes all items again from their bytes in memory, to find bit rot. The digest sum that the table keeps was
- * computed when items were written, so it doesn't show bytes that changed in memory since.
+ * Rehashes all items from their bytes in memory, to detect bit rot. The table's digest sum was computed when the items
+ * were written, so it can't reveal bytes that changed in memory later.
  *
- * One step is bounded in bytes and items, and a large value is hashed over several steps, so that the caller can let
+ * Each step is bounded in bytes and items, and a large value is hashed over several steps, so that the caller can let
  * other work run in between.
  */
 export class KvRehash implements StateRehash {
@@ -165,10 +171,10 @@ export class KvRehash implements StateRehash {
   private frozen: FrozenItems | null;
   private readonly item = new Item();
   private readonly digest = new Digest();
-  /** Where hashing of the present item's value goes on, while `isInValue`. */
+  /** While `isInValue` is set, the position at which hashing of the current item's value resumes. */
   private valueAt = 0;
   private isInValue = false;
-  /** Set while the present item is a large collection. */
+  /** Set while the current item is a large collection. */
   private forest: ForestRehash | null = null;
 
   constructor({ databases }: ShardState) {
@@ -194,7 +200,7 @@ export class KvRehash implements StateRehash {
   step(): boolean {
     const { frozen, item } = this;
     if (frozen === null) return false;
-    if (frozen.isCutOff) return true; // the caller gives up in time
+    if (frozen.isCutOff) return true; // the caller eventually gives up
     let bytesLeft = STEP_BYTES_MAX;
     for (let left = STEP_ITEMS_MAX; left > 0 && bytesLeft > 0; left--) {
       if (!this.isInValue) {
@@ -247,7 +253,7 @@ export class KvRehash implements StateRehash {
   }
 }
 
-/** Computes the figures of a large collection's trees again, from their records. */
+/** Recomputes the counts and digest sums of a large collection's trees from their records. */
 class ForestRehash {
   isDone = false;
   readonly summaries: readonly Summary[];

@@ -1,12 +1,13 @@
 /**
- * Remembers what a transaction or a script changes, so that one that fails has changed nothing.
+ * Records the changes made by a transaction or script, so that they can be rolled back if it fails.
  *
- * Each change is saved before it is made, and undone in the opposite order. Events reach the change feed only on commit,
- * since readers must not see changes that are undone. Undo and commit go one change at a time, so the caller can pause.
+ * Each change is saved before it is made, and changes are undone in reverse order. Events reach the change feed only on
+ * commit, since readers must not see changes that are later undone. Undo and commit process one change at a time, so
+ * the caller can pause.
  *
- *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | what that kind of undo needs
+ *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
  *
- * The journal is not replicated state, but its memory is charged to the request's budget, so its size is deterministic.
+ * The journal isn't replicated state, but its memory is charged to the request's budget, so its size is deterministic.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { EventName, type EventKind } from '../feed/feed-events.js';
@@ -23,11 +24,11 @@ const PAGE_BYTES = 512 * 1024;
 /** A larger page isn't kept between requests. */
 const KEPT_BYTES_MAX = 64 * 1024;
 const INITIAL_BYTES = 256;
-/** Saving a change, and committing or undoing it. */
+/** The cost of saving a change, and then committing or undoing it. */
 const CHANGE_STEPS = 50;
-/** A record without its key and value, with its place in `starts`. */
+/** The size of a record, excluding its key and value but including its entry in `starts`. */
 const RECORD_BYTES = 64;
-/** Keeping the trees of a collection, so that the next change copies a path of pages. */
+/** The cost of keeping a collection's trees, which makes the next change copy a path of pages. */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
 
@@ -37,7 +38,7 @@ const Undo = {
   /** u64 version | u64 expiryMs | u8 type | value */
   putHot: 1,
   putCold: 2,
-  /** u64 version | u32 length of the value | u32 offset | the bytes that were there */
+  /** u64 version | u32 length of the value | u32 offset | the overwritten bytes */
   edit: 3,
   /** Calls the newest of `callbacks`. */
   call: 4,
@@ -91,7 +92,7 @@ export class UndoJournal {
     return item.type !== STRING_TYPE && item.version > this.savepointVersion;
   }
 
-  /** Call before the item with the key and hash of `changed` is stored or removed, as `lastVersion`. */
+  /** Call before the item with `changed`'s key and hash is stored or removed. The change's version is `lastVersion`. */
   saveItem(kind: EventKind, name: EventName, changed: Item): void {
     const { item, state } = this;
     const page = this.beginRecord(kind, state.database, changed, name);
@@ -107,7 +108,7 @@ export class UndoJournal {
       this.forests.push(item.forest.clone());
       state.work.spend(FOREST_STEPS, FOREST_BYTES);
     } else if (length > SMALL_BYTES_MAX && !item.isCold) {
-      // A large item has a buffer of its own, which nothing writes to once the item is replaced.
+      // A large item has its own buffer, which is never written to after the item is replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
       // The steps pay for the copy that an undo makes.
@@ -116,7 +117,9 @@ export class UndoJournal {
     item.release();
   }
 
-  /** Call before `count` bytes are written over the value of `found` at `offset`, as `lastVersion`. */
+  /**
+   * Call before `count` bytes of `found`'s value are overwritten at `offset`. The change's version is `lastVersion`.
+   */
   saveEdit(kind: EventKind, found: Item, offset: number, count: number): void {
     const page = this.beginRecord(kind, this.state.database, found);
     const length = found.valueEnd - found.valueStart;
@@ -132,7 +135,7 @@ export class UndoJournal {
     );
   }
 
-  /** Saves a change of whole databases, which `undo` reverts. `event` has the key of its event. */
+  /** Saves a change to whole databases, which `undo` reverts. `event` holds the event's key. */
   saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
     this.beginRecord(kind, database, event).u8(Undo.call);
     this.callbacks.push(undo);
@@ -175,7 +178,10 @@ export class UndoJournal {
     state.work.shortenSlice(stepsForWrite(item));
   }
 
-  /** Records the oldest uncommitted change in the feed. Returns false when none was left; the journal is empty then. */
+  /**
+   * Records the oldest uncommitted change in the feed. Returns false if none was left, in which case the journal is now
+   * empty.
+   */
   commitNext(): boolean {
     const start = this.starts[this.committedCount++];
     if (start === undefined) {
@@ -219,7 +225,7 @@ export class UndoJournal {
     this.state.work.spend(stepsForBytes(length), length);
   }
 
-  /** Fills `item` with the key and the version of a change, and leaves the reader behind them. */
+  /** Fills `item` with a change's key and version, and leaves the reader just after them. */
   private readRecord(start: number): EventKind {
     const { item } = this;
     const page = this.pages[Math.floor(start / PAGE_BYTES)] as ByteWriter;
@@ -245,7 +251,7 @@ export class UndoJournal {
     item.isValueLasting = true;
   }
 
-  /** Forgets all saved changes. */
+  /** Discards all saved changes. */
   clear(): void {
     while (this.forests.length > 0) this.forests.pop()?.release();
     this.item.release();

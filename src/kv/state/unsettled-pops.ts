@@ -1,18 +1,18 @@
 /**
- * Pops under a `redeliver` rule whose replies may not have reached their clients (docs/decisions/0106-kept-replies.md). A pop
- * stays here until the client's node settles it or has it put back, or until the leader redelivers it.
+ * Pops under a `redeliver` rule whose replies may not have reached their clients (docs/decisions/0106-kept-replies.md).
+ * A pop stays here until the client's node settles it or asks to put it back, or until the leader redelivers it.
  *
- * A pop is *stranded* if it had to be undone while its key was sealed or in another shard. The leader's node then takes its elements
- * to the key's owner, and settles it (gateway/stranded-pops.ts).
+ * A pop is *stranded* if it had to be undone while its key was sealed or in another shard. The leader's node then sends
+ * its elements to the key's owner, and settles the pop (gateway/stranded-pops.ts).
  *
  * This is replicated state. It outlives sessions, so an element isn't lost when its session expires during an outage.
  */
 import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
-/** While this much is unsettled, nodes' pops are refused. */
+/** Nodes' pops are rejected while this many bytes are unsettled. */
 const UNSETTLED_BYTES_MAX = 64 * 1024 * 1024;
-/** What a pop costs besides its elements. */
+/** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;
 
 /** Marks a stranded pop, in the second byte of its undo. */
@@ -22,7 +22,7 @@ export function isStranded(undo: Uint8Array): boolean {
   return ((undo[1] ?? 0) & STRANDED) !== 0;
 }
 
-/** A copy of the undo, with or without the mark. */
+/** A copy of the undo record, with the stranded flag set or cleared. */
 export function withStranded(undo: Uint8Array, isSet: boolean): Uint8Array {
   const copy = copyBytes(undo);
   copy[1] = ((undo[1] ?? 0) & ~STRANDED) | (isSet ? STRANDED : 0);
@@ -33,7 +33,9 @@ export function withStranded(undo: Uint8Array, isSet: boolean): Uint8Array {
 export interface SessionPops {
   /** The last entry that showed the session's node to be alive. */
   readonly heardAt: LogIndex;
-  /** How to undo each pop (requests/pops.ts), by its sequence, in the order in which they ran or were stranded. */
+  /**
+   * Each pop's undo record (requests/pops.ts), keyed by sequence, in the order in which the pops ran or were stranded.
+   */
   readonly undos: ReadonlyMap<number, Uint8Array>;
   readonly strandedCount: number;
 }
@@ -57,7 +59,7 @@ export class UnsettledPops {
     return this.bytes >= UNSETTLED_BYTES_MAX;
   }
 
-  /** Takes over `undo`. Returns false, and changes nothing, if there is a pop with this sequence already. */
+  /** Takes ownership of `undo`. Returns false, and changes nothing, if a pop with this sequence already exists. */
   add(session: number, sequence: number, undo: Uint8Array, index: LogIndex): boolean {
     let pops = this.sessions.get(session);
     if (pops === undefined) {
@@ -72,7 +74,7 @@ export class UnsettledPops {
     return true;
   }
 
-  /** Removes a pop, and returns how to undo it; undefined if it isn't here. */
+  /** Removes a pop and returns its undo record, or undefined if there is no such pop. */
   remove(session: number, sequence: number): Uint8Array | undefined {
     const pops = this.sessions.get(session);
     const undo = pops?.undos.get(sequence);

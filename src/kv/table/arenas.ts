@@ -1,35 +1,36 @@
 /**
- * The memory that all tables of a process share: arenas are divided into slots, and the index divides its slots into
+ * The memory shared by all tables in a process. Arenas are divided into slots, and the index divides its slots into
  * frames.
  */
 import { assert, EMPTY_BYTES, must } from '../../base/index.js';
 
 export const SEGMENT_BITS = 16;
-/** Not `2 ** SEGMENT_BITS`: V8 makes that a double, and then also every offset that is computed from it. */
+/** Don't write `2 ** SEGMENT_BITS`. V8 would represent it as a double, along with every offset computed from it. */
 export const SEGMENT_BYTES = 1 << SEGMENT_BITS;
-/** 33 MiB: see above. */
+/** 33 MiB. See `SegmentArenas` for the reason. */
 const ARENA_SLOTS = 528;
-/** Slots of dropped tables that one call of `reclaimRetired` frees: takes microseconds. */
+/** The number of dropped tables' slots that one `reclaimRetired` call frees. This takes microseconds. */
 const RECLAIMED_SLOTS = 64;
 /** An arena is evacuated when more than this share of its physical memory is unused, and at least `WASTE_BYTES_MIN`. */
 const WASTE_SHARE = 1 / 256;
 const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
 /**
- * While tables are written to, this many free slots and a sixteenth of those in use are kept: they will be needed soon. An
- * evacuation also takes another arena until the old one is garbage collected, so it isn't worth it for less.
+ * While tables are being written to, this many free slots plus a sixteenth of the used slots are kept, since they will
+ * be needed soon. An evacuation also occupies an extra arena until the old one is garbage collected, so a smaller gain
+ * isn't worth it.
  */
 const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
 const BUSY_FREE_SHARE = 1 / 16;
 /** Tables count as idle after this many calls of `reclaim` without an allocation: a few seconds. */
 const QUIET_CALLS = 256;
 
-/** The user of a slot. The slot may move between any two calls: `SegmentArenas` then sets these fields. */
+/** The owner of a slot. The slot may move between any two calls, in which case `SegmentArenas` updates these fields. */
 export interface SlotHolder {
   bytes: Uint8Array;
   view: DataView;
-  /** Offset of the slot in both. */
+  /** The slot's offset in both the byte array and the view. */
   start: number;
-  /** Number of bytes in use, from `start` on: only these are copied when the slot moves. */
+  /** The number of bytes in use, starting at `start`. Only these are copied when the slot moves. */
   readonly used: number;
   /** Called after the fields above were set. */
   onPlaced?(): void;
@@ -39,28 +40,28 @@ interface Arena {
   readonly bytes: Uint8Array;
   readonly view: DataView;
   readonly holders: (SlotHolder | null)[];
-  /** By slot, number of bytes from its beginning that may have been written to. */
+  /** For each slot, the number of leading bytes that may have been written to. */
   readonly dirtyBytes: number[];
   /** Free slots that were written to. */
   readonly free: number[];
-  /** Slots from this one on were never used. */
+  /** The first slot that has never been used. All later slots are unused too. */
   fresh: number;
   heldCount: number;
 }
 
 /**
- * Allocates slots of 64 KiB for segments and for the index, from arenas of 33 MiB. All tables of the process share them.
+ * Allocates 64 KiB slots for segments and for the index, from 33 MiB arenas that all tables in the process share.
  *
- * Arenas are that large because of the C library: it maps blocks above 32 MiB directly from the system, and returns them
- * when they are freed. Smaller blocks come from its heap, which fragments. A slot that was never written to takes no
- * physical memory. A free slot that was written to is used for the next segment. When there are many of those, an arena
- * is evacuated: its slots are copied one by one to other arenas, and it is dropped.
+ * Arenas are this large because the C library maps blocks above 32 MiB directly from the operating system, and returns
+ * them when they are freed. Smaller blocks come from its heap, which fragments. A slot that was never written to uses
+ * no physical memory. A free slot that was written to is reused for the next segment. When there are many such slots,
+ * an arena is evacuated: its slots are copied one by one to other arenas, and the arena is dropped.
  *
  * A resizable `ArrayBuffer` could return pages in place, but each access to it takes two to ten times as long.
  */
 export class SegmentArenas {
   private readonly arenas: Arena[] = [];
-  /** The arena whose slots are being moved to others; it gets no new ones. */
+  /** The arena whose slots are being moved to other arenas. No new slots are allocated from it. */
   private evacuating: Arena | null = null;
   /** The slot of `evacuating` that is moved next. */
   private evacuatingSlot = 0;
@@ -74,8 +75,9 @@ export class SegmentArenas {
   private reserve: ArrayBuffer[] | null = null;
 
   /**
-   * For a node's start. V8 marks its whole heap whenever buffers have grown by 64 MiB, but only once for buffers that are created
-   * together. While this is on, each growth doubles the number of buffers, which blocks the event loop for longer.
+   * Used during node startup. V8 marks its whole heap whenever buffers have grown by 64 MiB, but only once for buffers
+   * that are created together. While this is on, each growth doubles the number of buffers, which blocks the event loop
+   * for longer.
    */
   growInBulk(isOn: boolean): void {
     this.reserve = isOn ? [] : null;
@@ -103,7 +105,7 @@ export class SegmentArenas {
     arena.holders[slot] = null;
     arena.free.push(slot);
     arena.heldCount--;
-    // One empty arena is kept, so that allocating and freeing one slot in turns doesn't create an arena each time.
+    // Keep one empty arena, so that repeatedly allocating and freeing a slot doesn't create an arena each time.
     if (arena.heldCount === 0 && (arena === this.evacuating || this.hasOtherEmpty(arena))) this.drop(arena);
   }
 
@@ -113,7 +115,7 @@ export class SegmentArenas {
     return dirtyBytesOf(arena, holder.start / SEGMENT_BYTES, holder);
   }
 
-  /** Frees these slots later on, in steps (`reclaimRetired`). */
+  /** Queues these slots to be freed incrementally (`reclaimRetired`). */
   retire(holders: (SlotHolder | null)[]): void {
     if (holders.length > 0) this.retired.push(holders);
   }
@@ -133,7 +135,10 @@ export class SegmentArenas {
     return true;
   }
 
-  /** Called now and then while tables are written to: frees slots of dropped tables, and evacuates when many are free. */
+  /**
+   * Called periodically while tables are being written to. Frees dropped tables' slots, and evacuates an arena when
+   * many slots are free.
+   */
   reclaimWhileBusy(): void {
     if (this.reclaimRetired()) return;
     let held = 0;
@@ -146,14 +151,18 @@ export class SegmentArenas {
     if (this.evacuating !== null || (isMuch && this.choose() === 'chosen')) this.move();
   }
 
-  /** One step of giving memory back, for an idle table; copies at most one slot. Returns false when there was nothing to do. */
+  /**
+   * Does one step of releasing memory for an idle table, copying at most one slot. Returns false if there was nothing
+   * to do.
+   */
   reclaim(): boolean {
     if (this.reclaimRetired()) return true;
     this.quietCalls++;
     if (this.evacuating === null) {
       const choice = this.choose();
       if (choice !== 'chosen') return choice === 'looking';
-      // This table is idle, but others may be writing: old arenas would pile up until the garbage collector runs.
+      // This table is idle, but other tables may be busy, and then old arenas would pile up until the garbage collector
+      // runs.
       if (this.quietCalls < QUIET_CALLS) {
         this.evacuating = null;
         return true;
@@ -176,7 +185,7 @@ export class SegmentArenas {
   }
 
   private arenaWithRoom(): Arena {
-    // From the last one, which most often has a free slot.
+    // Start with the last arena, which is the most likely to have a free slot.
     for (let i = this.arenas.length - 1; i >= 0; i--) {
       const arena = this.arenas[i] as Arena;
       if (arena !== this.evacuating && arena.free.length > 0) return arena;
@@ -218,7 +227,10 @@ export class SegmentArenas {
     if (this.search?.most === arena) this.search = null;
   }
 
-  /** Checks one more arena. After the last one, chooses the one with the largest share of waste, if it is worth moving. */
+  /**
+   * Checks one more arena. After checking them all, chooses the arena with the largest share of waste, if it is worth
+   * evacuating.
+   */
   private choose(): 'looking' | 'chosen' | 'none' {
     const search = (this.search ??= { left: this.arenas.length, most: null, share: WASTE_SHARE });
     const arena = this.arenas[--search.left];
@@ -270,12 +282,12 @@ export const FRAME_WORDS = 1024;
 export const FRAME_BYTES = FRAME_WORDS * 4;
 const SLOT_FRAMES = SEGMENT_BYTES / FRAME_BYTES;
 const ALL_FREE = (1 << SLOT_FRAMES) - 1;
-/** The address of a word, `frame * FRAME_WORDS + offset`, has 32 bits: this limits the index of a process to 16 GiB. */
+/** A word's address, `frame * FRAME_WORDS + offset`, has 32 bits, which limits a process's indexes to 16 GiB. */
 const SLOTS_MAX = 2 ** 18;
-/** Free frames that are kept: those of two slots, and a 128th of the frames in use. */
+/** The pool keeps two slots' worth of free frames, plus 1/128 of the frames in use. */
 const FREE_FRAMES_MIN = 2 * SLOT_FRAMES;
 const FREE_SHARE = 1 / 128;
-/** Frames of dropped tables that one call of `reclaimRetired` frees: takes microseconds. */
+/** The number of dropped tables' frames that one `reclaimRetired` call frees. This takes microseconds. */
 const RECLAIMED_FRAMES = 64;
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 const NO_WORDS = new Int32Array(0);
@@ -285,7 +297,9 @@ export interface FrameOwner {
   moveFrame(frame: number): void;
 }
 
-/** A slot that is divided into frames. It may move between two calls of a table, so `words` must not be kept. */
+/**
+ * A slot that is divided into frames. It may move between two calls to a table, so don't keep a reference to `words`.
+ */
 export class FrameSlot implements SlotHolder {
   bytes = EMPTY_BYTES as Uint8Array;
   view: DataView = NO_VIEW;
@@ -302,19 +316,19 @@ export class FrameSlot implements SlotHolder {
 }
 
 /**
- * Allocates frames of 4 KiB for the blocks of the index. All tables of the process share the pool. Frames are parts of
- * slots of 64 KiB: a frame's number is slot * 16 + place. A slot without used frames is given
- * back. When too many frames are free, the used frames of the emptiest slot are moved to other slots, one at a time.
+ * Allocates 4 KiB frames for the index's blocks. All tables in the process share the pool. Frames are parts of 64 KiB
+ * slots, and a frame's number is slot * 16 + its position in the slot. A slot without used frames is released. When too
+ * many frames are free, the emptiest slot's used frames are moved to other slots, one at a time.
  */
 export class FramePool {
-  /** By number; null where one was dropped. `PageBlocks` reads it directly. */
+  /** Indexed by slot number, with null for dropped slots. `PageBlocks` reads this directly. */
   readonly slots: (FrameSlot | null)[] = [];
   /** Frames in use. */
   usedCount = 0;
   /** Numbers of the slots with a free frame, except the one that is being emptied. */
   private readonly open: number[] = [];
   private readonly dropped: number[] = [];
-  /** Number of the slot that is being emptied; -1: none. */
+  /** The number of the slot that is being emptied, or -1. */
   private evacuating = -1;
   /** Frames of dropped tables that are not freed yet. */
   private readonly retired: number[][] = [];
@@ -352,14 +366,15 @@ export class FramePool {
       return;
     }
     if (mask === 0) this.open.push(number);
-    // The last slot of the list stays, so that allocating and freeing one frame in turns doesn't create a slot each time.
+    // Keep the last slot in the list, so that repeatedly allocating and freeing a frame doesn't create a slot each
+    // time.
     else if (slot.free === ALL_FREE && this.open.at(-1) !== number) {
       this.close(number);
       this.drop(number);
     }
   }
 
-  /** Frees these frames later on, in steps (`reclaimRetired`). */
+  /** Queues these frames to be freed incrementally (`reclaimRetired`). */
   retire(frames: number[]): void {
     if (frames.length > 0) this.retired.push(frames);
   }
@@ -374,7 +389,7 @@ export class FramePool {
     return true;
   }
 
-  /** One step of giving memory back, which moves at most one frame. Returns false when there was nothing to do. */
+  /** Does one step of releasing memory, moving at most one frame. Returns false if there was nothing to do. */
   reclaim(): boolean {
     if (this.reclaimRetired()) return true;
     if (this.evacuating < 0) return this.choose();
@@ -386,8 +401,8 @@ export class FramePool {
   }
 
   /**
-   * Chooses the slot with the most free frames to be emptied; an empty slot is dropped at once. Returns false when too few
-   * frames are free for that.
+   * Chooses the slot with the most free frames for evacuation, or drops it immediately if it is empty. Returns false if
+   * too few frames are free.
    */
   private choose(): boolean {
     const slotCount = this.slots.length - this.dropped.length;
@@ -435,7 +450,7 @@ export class FramePool {
   }
 }
 
-/** Number of bits set in a mask of 16. Written without a loop, since one step counts hundreds of masks. */
+/** The number of set bits in a 16-bit mask. It avoids a loop, since one step counts hundreds of masks. */
 function countBits(mask: number): number {
   const pairs = mask - ((mask >>> 1) & 0x5555);
   const fours = (pairs & 0x3333) + ((pairs >>> 2) & 0x3333);

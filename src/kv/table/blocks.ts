@@ -1,13 +1,13 @@
 /**
- * The memory of trees: numbered, reference-counted blocks in the arenas that all tables of the process share.
+ * Memory for trees: numbered, reference-counted blocks in the arenas that all tables in the process share.
  *
- * Blocks of one size fill their slots without gaps. When one is freed, the last one of its size moves into its place. So
- * memory never fragments, and a block's address is valid only until the next `freeBlock`.
+ * Blocks of the same size fill their slots without gaps. When a block is freed, the last block of that size moves into
+ * its place. So memory never fragments, and a block's address is valid only until the next `freeBlock`.
  */
 import { EMPTY_BYTES, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from './arenas.js';
 
-/** A block begins with its own number, by which it is found when it moves. */
+/** A block starts with its own number, which is used to update the directory when the block moves. */
 export const BLOCK_HEAD_BYTES = 4;
 export const NO_BLOCK = 0;
 /** A larger block gets a buffer of its own. */
@@ -43,7 +43,10 @@ interface BlockSize {
 const slots: (Slot | null)[] = [];
 const freeSlotNumbers: number[] = [];
 
-/** By bytes / `SIZE_STEP_BYTES`. There are at least eight sizes for each doubling, and each fills a slot almost exactly. */
+/**
+ * Indexed by bytes / `SIZE_STEP_BYTES`. There are at least eight sizes per doubling, and each size fills a slot almost
+ * exactly.
+ */
 const SIZES: BlockSize[] = [];
 for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {
   for (let wanted = power + power / 8; wanted <= 2 * power; wanted += power / 8) {
@@ -52,8 +55,9 @@ for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {
   }
 }
 
-// The directory has three words for each block: its slot, its offset in the slot, and the number of references to it. A
-// free number has the next free one instead of a slot. The directory grows in parts, since copying it would stall the node.
+// The directory has three words per block: its slot, its offset in the slot, and its reference count. An unused entry
+// holds the next free block number instead of a slot. The directory grows in parts, since copying it would stall the
+// node.
 const PART_BITS = 12;
 const PART_MASK = (1 << PART_BITS) - 1;
 const directory: Int32Array[] = [];
@@ -63,10 +67,10 @@ let firstFreeNumber = NO_BLOCK;
 /** Blocks in use, and how many were allocated since the process started. */
 export const blockCounts = { live: 0, allocated: 0 };
 
-/** Shows one block at a time. */
+/** A reusable view of one block. */
 export class Block {
   number = NO_BLOCK;
-  /** The block begins at `at` in both. */
+  /** The block starts at `at` in both `bytes` and `view`. */
   bytes: Uint8Array = EMPTY_BYTES;
   view = NO_VIEW;
   at = 0;
@@ -82,7 +86,10 @@ export class Block {
     return this;
   }
 
-  /** Shows a new block with one reference. `byteCount` includes `BLOCK_HEAD_BYTES`. The bytes are not zeroed. */
+  /**
+   * Allocates a block with one reference, and points this view at it. `byteCount` includes `BLOCK_HEAD_BYTES`. The
+   * bytes aren't zeroed.
+   */
   allocate(byteCount: number): this {
     const size = SIZES[Math.ceil(byteCount / SIZE_STEP_BYTES)];
     const slot = size === undefined ? createBuffer(byteCount) : slotWithRoom(size);
@@ -110,7 +117,7 @@ export function addReferences(number: number, change: number): number {
   return (part[at] = (part[at] as number) + change);
 }
 
-/** Frees a block without references. Moves another block. */
+/** Frees an unreferenced block. This may move another block. */
 export function freeBlock(number: number): void {
   const part = directory[number >>> PART_BITS] as Int32Array;
   const entry = 3 * (number & PART_MASK);

@@ -1,13 +1,13 @@
 /**
- * A hash table with about 9 bytes of overhead for each item. Items are stored in segments (`segment-store.ts`) and found
- * through an index of tags and 32-bit positions (`page-index.ts`). docs/decisions/0009-compact-table.md has the reasons
- * and measurements.
+ * A hash table with about 9 bytes of overhead per item. Items are stored in segments (`segment-store.ts`) and found
+ * through an index of tags and 32-bit positions (`page-index.ts`). See docs/decisions/0009-compact-table.md for the
+ * rationale and measurements.
  *
- *   hash of key -> page of the index -> tag -> position -> segment: head | version | lengths | expiry | key | value
+ *   hash of key -> index page -> tag -> position -> segment: head | version | lengths | expiry | key | value
  *
- * The table grows and shrinks in small steps: a write splits one page or merges two, and compaction moves a few items. An
- * item that is written again is overwritten in place if it fits there and no frozen view needs the old bytes. Otherwise it
- * gets a new position and the old bytes stay, so that views can read them while writes go on.
+ * The table grows and shrinks in small steps: a write splits one page or merges two, and compaction moves a few items.
+ * An updated item is overwritten in place if it fits and no frozen view needs the old bytes. Otherwise it gets a new
+ * position and the old bytes are kept, so that views can read them while writes continue.
  */
 import { assert, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
@@ -33,22 +33,23 @@ import {
 } from './segment-store.js';
 import type { FrozenItems, ItemRef, Table } from './table.js';
 
-/** Hashes are below this. */
+/** The exclusive upper bound for hashes. */
 const HASH_COUNT = 2 ** 32;
 /**
- * One call of `due` stops after the page in which it has looked at this many items: each may cost one or two cache misses.
- * The limit counts items, because a page of equal hashes may have any number of them.
+ * A `due` call stops at the end of the page in which it reaches this many inspected items. Each item may cost one or
+ * two cache misses. The limit counts items instead of pages, because a page of equal hashes can hold any number of
+ * items.
  */
 const DUE_ITEMS_MAX = 256;
-/** One of this many writes gives memory back, which copies one segment at most. */
+/** One in this many writes releases memory, which copies at most one segment. */
 const RECLAIM_WRITES = 64;
 
 /**
- * An item that was overwritten after n versions is likely to be overwritten again after about n more: its version field is
- * made large enough for twice that.
+ * An item that was overwritten after n versions is likely to be overwritten again after about n more, so its version
+ * field is sized for twice that distance.
  */
 const AHEAD_RATIO = 2;
-/** `lookupSlot` while the table has changed since the last `find`. */
+/** The value of `lookupSlot` if the table has changed since the last `find`. */
 const NO_LOOKUP = -2;
 
 /** How much of an item `prefetch` loads. The CPU's own prefetcher follows a longer value. */
@@ -57,8 +58,8 @@ const PREFETCHED_ITEM_BYTES = 192;
 const prefetchedPositions = new Uint32Array(128);
 
 /**
- * A load indexes this many items at a time, in about a millisecond. Copying items pushes the index out of the CPU cache, so
- * indexing each one at once would miss the cache every time.
+ * A load indexes this many items at a time, in about a millisecond. Copying items pushes the index out of the CPU
+ * cache, so indexing each item immediately would miss the cache every time.
  */
 const UNINDEXED_ITEMS_MAX = 16_384;
 const PREFETCHED_PAGES = 32;
@@ -81,15 +82,15 @@ export class CompactTable implements Table {
   expiringCount = 0;
   /** Sum of the expiries in whole seconds, which is exact for any number of items. */
   private expirySeconds = 0;
-  /** Sums of the items' digests, without those in `unsummed` and `borrowing`. */
+  /** The sums of the items' digests, excluding the items in `unsummed` and `borrowing`. */
   private lanes = { a: 0, b: 0 };
   private readonly unsummed = new DeferredDigests();
   /** Positions of the items whose values are borrowed. */
   private readonly borrowing = new Set<number>();
 
-  /** The item that the table itself looks at. */
+  /** A scratch view for the table's own use. */
   private readonly scratch = new Item();
-  /** The item whose hash the index asks for. */
+  /** A scratch view for computing the hashes that the index requests. */
   private readonly hashed = new Item();
   private store = new SegmentStore(SHARED_ARENAS);
   private index = this.createIndex();
@@ -102,10 +103,13 @@ export class CompactTable implements Table {
   /** The page at which `dueInTurn` continues. */
   private turnPage = 0;
   private readonly views = new Set<FrozenTable>();
-  /** Stores that were cleared while views of them are read. */
+  /** Stores that were cleared but still have open views. */
   private cleared: SegmentStore[] = [];
   private readonly digest = new Digest();
-  /** For items that are replaced or removed. Separate, because a digest keeps a view of the buffer that it read last. */
+  /**
+   * For items that are replaced or removed. It is a separate digest because each digest caches a view of the last
+   * buffer it read.
+   */
   private readonly oldDigest = new Digest();
 
   constructor(private readonly hasher: KeyHash) {}
@@ -134,7 +138,7 @@ export class CompactTable implements Table {
   }
 
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean {
-    // Hash and version come from the log: the hash may be any number, and need not be that of the item's key.
+    // The hash and version come from the log, so the hash may be any number and may not match the item's key.
     if (hash >= HASH_COUNT) return false;
     const { index, store } = this;
     let found = -1;
@@ -154,7 +158,10 @@ export class CompactTable implements Table {
     return true;
   }
 
-  /** Orders items from different shards that have the same hash and version, so that their positions don't decide. */
+  /**
+   * Orders items from different shards that have the same hash and version, so that the result doesn't depend on their
+   * positions.
+   */
   private breakTie(a: number, b: number): number {
     const [first, second] = [new Item(), new Item()];
     this.store.view(a, first);
@@ -188,7 +195,7 @@ export class CompactTable implements Table {
       if (item.forest !== null && scratch.forest !== null) {
         store.large.replaceForest(old - LARGE_FROM, item, digest);
       } else if (!store.overwrite(old, item)) {
-        // `item` may point to the old bytes: they are valid until compaction.
+        // `item` may point to the old bytes, which stay valid until compaction.
         const versionsAhead = AHEAD_RATIO * (item.version - version);
         index.setPosition(lookupSlot, store.add(item, digest, readCount, versionsAhead));
         store.delete(old);
@@ -242,7 +249,7 @@ export class CompactTable implements Table {
   }
 
   canEdit(item: Item): boolean {
-    // Not by its position: a small item is stored as a large one when this replica has no free segment.
+    // Don't check the position, because a small item is stored as a large item when this replica has no free segment.
     return contentBytesOf(item) > SMALL_BYTES_MAX && item.type === STRING_TYPE;
   }
 
@@ -398,7 +405,7 @@ export class CompactTable implements Table {
       into.hash = hasher.hash32(into.keyBytes, into.keyStart, into.keyEnd) >>> 0;
       visit();
     }
-    // The caller keeps `into` until its next sweep, which may be much later: it must not keep an arena alive.
+    // The caller keeps `into` until its next sweep, which may be much later, so `into` must not keep an arena alive.
     into.release();
     return this.pageEnd(cursor) % HASH_COUNT;
   }
@@ -449,7 +456,7 @@ export class CompactTable implements Table {
   compact(itemsMax: number): boolean {
     this.releaseScratch();
     this.index.close();
-    // An empty table starts afresh, so that it holds no partly used segments.
+    // Reset an empty table, so that it holds no partly used segments.
     if (this.itemCount === 0 && this.store.segmentCount > 0) this.clear();
     return this.compaction.idleStep(itemsMax);
   }
@@ -522,7 +529,7 @@ export class CompactTable implements Table {
     return -1;
   }
 
-  /** Subtracts the item at `position`, which `view` shows, from the counts and sums. */
+  /** Subtracts the item at `position`, which `view` points to, from the counts and sums. */
   private uncount(position: number, view: Item): void {
     const { oldDigest, lanes } = this;
     this.itemCount--;
@@ -584,7 +591,7 @@ export class CompactTable implements Table {
     SHARED_ARENAS.reclaimWhileBusy();
   }
 
-  /** Drops references to the bytes that were read last: they would keep a dropped arena alive. */
+  /** Drops the references to the last bytes read, which would keep a dropped arena alive. */
   private releaseScratch(): void {
     this.scratch.release();
     this.hashed.release();
@@ -626,7 +633,10 @@ export class CompactTable implements Table {
     return earliest;
   }
 
-  /** Adds the page's expired items to `found`, up to `countMax` in all, and makes its bound exact. Returns its item count. */
+  /**
+   * Adds the page's expired items to `found`, up to a total of `countMax`, and makes the page's bound exact. Returns
+   * the page's item count.
+   */
   private lookForDue(page: number, nowMs: number, countMax: number, found: ItemRef[]): number {
     const { index, store, scratch, hasher } = this;
     index.openPage(page);
@@ -645,14 +655,14 @@ export class CompactTable implements Table {
     return index.count;
   }
 
-  /** The first hash after those of the page that has this hash. */
+  /** The first hash after the range of the page that covers this hash. */
   private pageEnd(hash: number): number {
     const { directory } = this.index;
     const width = 2 ** (32 - directory.levelOf(directory.pageOf(hash)));
     return (Math.floor(hash / width) + 1) * width;
   }
 
-  /** The items of the open page from this hash on, ordered by hash, then by version. */
+  /** The open page's items starting at this hash, sorted by hash and then version. */
   private sortedFrom(hash: number): { hash: number; version: number; position: number }[] {
     const { index, store, scratch } = this;
     const list: { hash: number; version: number; position: number }[] = [];
@@ -667,7 +677,7 @@ export class CompactTable implements Table {
     );
   }
 
-  /** A scan hashes a whole page to visit even one item, so large items, whose keys may be long, keep their hashes. */
+  /** A scan hashes a whole page to visit even one item, so large items, whose keys may be long, cache their hashes. */
   private hashAt(position: number, view: Item): number {
     const large = position >= LARGE_FROM ? this.store.large.at(position - LARGE_FROM) : null;
     if (large !== null && large.keyHash >= 0) return large.keyHash;
@@ -695,7 +705,7 @@ function contentBytesOf(item: Item): number {
   return item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
 }
 
-/** A view of a table as it was at one moment: first the items in segments, then the large ones. */
+/** A point-in-time view of a table. It returns the items in segments first, and then the large items. */
 class FrozenTable implements FrozenItems {
   isCutOff = false;
   private isOver = false;
@@ -703,7 +713,7 @@ class FrozenTable implements FrozenItems {
   constructor(
     private readonly segments: FrozenSegments,
     private readonly large: FrozenLargeItems,
-    /** The view was read to its end, released, or cut off, and keeps nothing any more. */
+    /** Called when the view has been fully read, released or cut off, and no longer pins anything. */
     private readonly onOver: (view: FrozenTable) => void,
   ) {}
 
@@ -726,29 +736,32 @@ class FrozenTable implements FrozenItems {
     this.onOver(this);
   }
 
-  /** Called by the table when it is closed: `isCutOff` tells the reader that the view is incomplete. */
+  /** Called when the table is closed. The reader can see from `isCutOff` that the view is incomplete. */
   cutOff(): void {
     this.isCutOff = true;
     this.release();
   }
 }
 
-/** Allowed beside the eighth, so that a small table isn't compacted all the time. */
+/** Garbage that is allowed on top of an eighth of the live bytes, so that a small table isn't compacted constantly. */
 const SLACK_BYTES = SEGMENT_BYTES / 4;
 const BUSY_SHARE = 1 / 8;
 const IDLE_BEGIN_SHARE = 1 / 32;
 const IDLE_END_SHARE = 1 / 256;
-/** Work of one write at most: more than is needed for the garbage it makes, and far below a millisecond. */
+/**
+ * The compaction work limit per write. It is more than the write's own garbage requires, and takes far less than a
+ * millisecond.
+ */
 const STEP_ITEMS_MAX = 64;
 const STEP_BYTES_MAX = 64 * 1024;
 
 /**
- * Reclaims the space of dead items. It takes the segment with about the most garbage (the victim), copies its live items
- * to another segment, a few at a time, and frees it. Each write does enough of this to keep garbage within an eighth of
- * the live bytes. An idle table starts to compact when garbage is above a 32nd, and stops below a 256th. The two limits
- * differ so that a table with a few writes now and then isn't rewritten for each of them.
+ * Reclaims the space used by dead items. It picks the segment with roughly the most garbage (the victim), copies its
+ * live items to another segment a few at a time, and frees it. Each write does enough of this work to keep garbage
+ * below 1/8 of the live bytes. An idle table starts compacting when garbage exceeds 1/32, and stops below 1/256. The
+ * two thresholds differ so that a table with occasional writes isn't rewritten after each write.
  *
- * A segment that a frozen view pins is never a victim, since it couldn't be freed.
+ * A segment pinned by a frozen view is never a victim, since it couldn't be freed.
  */
 class Compaction {
   /** Number of items moved; tests measure work by it. */
@@ -756,7 +769,7 @@ class Compaction {
   /** The segment that is being emptied, and the offset that was reached. */
   private victim: Segment | null = null;
   private offset = 0;
-  /** Idle compaction has begun, and has not reached its lower limit. */
+  /** Whether idle compaction has started and hasn't reached its lower threshold yet. */
   isRunning = false;
   private readonly layout = new ItemLayout();
 
@@ -766,7 +779,7 @@ class Compaction {
     private readonly hash: (bytes: Uint8Array, start: number, end: number) => number,
   ) {}
 
-  /** After a write. */
+  /** Called after each write. */
   step(): void {
     const { store } = this;
     const live = store.usedBytes - store.deadBytes;
@@ -783,7 +796,7 @@ class Compaction {
     return this.isRunning;
   }
 
-  /** To be called before a view is frozen, which may pin the victim. */
+  /** Call before freezing a view, which may pin the victim. */
   onFreeze(): void {
     if (this.victim === null) return;
     this.store.putBack(this.victim);

@@ -1,9 +1,9 @@
 /**
  * A resumable walk over a table's items, for copying or removing many of them.
  *
- * The index has the same number of pages for each part of the hash space. Filling or emptying a table in the order of the hashes
- * would leave most items in a few huge pages. So the hashes are divided into stripes, which are visited in bit-reversed order.
- * The order depends only on the items, never on the table's layout.
+ * The index has the same number of pages for each part of the hash space, so filling or emptying a table in hash order
+ * would leave most items in a few huge pages. To avoid this, the hashes are divided into stripes, which are visited in
+ * bit-reversed order. The order depends only on the items, never on the table's layout.
  */
 import type { Item } from './item.js';
 import type { Table } from './table.js';
@@ -30,7 +30,7 @@ export class HashWalk {
     return this.position >= END;
   }
 
-  /** How far the walk has come, from 0 to 1. */
+  /** The walk's progress, from 0 to 1. */
   get ratio(): number {
     return this.position / END;
   }
@@ -40,8 +40,9 @@ export class HashWalk {
   }
 
   /**
-   * Shows the next items in `into`, and calls `visit`, which must not change the table. Stops after about `itemsMax` items, or
-   * once `visit` has returned false, but never between items with the same hash. A cold value has only its length.
+   * Calls `visit` with each of the next items in `into`. `visit` must not change the table. Stops after about
+   * `itemsMax` items, or once `visit` returns false, but never between items with the same hash. For a cold value, only
+   * the length is loaded.
    */
   advance(table: Table, itemsMax: number, into: Item, visit: () => boolean): void {
     const width = END / 2 ** this.stripeBits;

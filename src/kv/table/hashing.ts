@@ -4,14 +4,14 @@
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 
-/** What a digest reads of a tree (tree.ts). */
+/** The fields of a tree (tree.ts) that a digest reads. */
 interface RecordSums {
   readonly count: number;
   readonly sumA: number;
   readonly sumB: number;
 }
 
-/** What a digest reads of an `Item`. */
+/** The fields of an `Item` that a digest reads. */
 interface DigestedItem {
   readonly version: number;
   readonly expiryMs: number;
@@ -26,16 +26,17 @@ interface DigestedItem {
 }
 
 /**
- * The table's hash: HalfSipHash-1-3 (Aumasson and Bernstein) with 32 bits of output, keyed by the shard's seed.
+ * The table's hash: HalfSipHash-1-3 (Aumasson and Bernstein) with a 32-bit output, keyed by the shard's seed.
  *
- * It has a secret key, because clients choose the keys of items: with an unkeyed hash a client could send keys that all
- * collide, and stall the event loop. `reap` and `evict` commands refer to items by this hash, so it must not change.
+ * The hash needs a secret key because clients choose the items' keys. With an unkeyed hash, a client could send keys
+ * that all collide, and stall the event loop. `reap` and `evict` commands refer to items by this hash, so it must not
+ * change.
  */
 export class KeyHasher {
   private readonly k0: number;
   private readonly k1: number;
 
-  /** `seed` is a safe integer; all of its bits count. */
+  /** `seed` is a safe integer, and all of its bits are used. */
   constructor(readonly seed: number) {
     this.k0 = seed | 0;
     this.k1 = (Math.floor(seed / 4294967296) ^ Math.imul(seed, 0x9e3779b1)) | 0;
@@ -54,7 +55,7 @@ export class KeyHasher {
     let v3 = this.k1 ^ 0x74656462;
     const length = end - start;
     const wordsEnd = end - (length & 3);
-    // The tail (0 to 3 bytes) and the length make the last word; then three rounds with nothing mixed in.
+    // The last word consists of the tail (0 to 3 bytes) and the length. Three finalization rounds follow.
     let last = length << 24;
     for (let i = end - 1; i >= wordsEnd; i--) last |= (bytes[i] as number) << ((i - wordsEnd) * 8);
     for (let i = start; i <= wordsEnd; i += 4) {
@@ -96,11 +97,11 @@ export class KeyHasher {
 }
 
 /**
- * Long fields are mixed in blocks of this size. A value that is hashed in parts must be cut at multiples of it, or its digest
- * would differ.
+ * Long fields are mixed in blocks of this size. A value that is hashed in parts must be split at multiples of this
+ * size, or its digest would differ.
  */
 export const DIGEST_BLOCK_BYTES = 4096;
-/** Shorter fields are read byte by byte: each may be in another buffer, for which a `DataView` would have to be made. */
+/** Shorter fields are read byte by byte, because each may be in a different buffer that would need a new `DataView`. */
 const VIEW_BYTES_MIN = 16;
 /** For fewer bytes, merging the four sums of `stripes` would cost more than they save. */
 const STRIPED_BYTES_MIN = 64;
@@ -112,26 +113,26 @@ export const PRIME_D = 0x27d4eb2f;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
 /**
- * Digests of items, by whose sum replicas compare their states: two 32-bit lanes over key, value, version and expiry. The
- * sum of all digests (mod 2^32, lane by lane) doesn't depend on their order, so it can be updated as items come and go. It
- * finds bugs and bit rot, and is no protection against an adversary. Checkpoints contain it: changing it needs a new
- * checkpoint format.
+ * Computes item digests, which replicas sum to compare their states. A digest is two 32-bit lanes over the key, value,
+ * version and expiry. The sum of all digests (mod 2^32 in each lane) doesn't depend on their order, so it can be
+ * updated as items are added and removed. It detects bugs and bit rot, but doesn't protect against an attacker.
+ * Checkpoints contain the sum, so changing the digest requires a new checkpoint format.
  */
 export class Digest {
   /** The two lanes, as signed 32-bit integers (which the engine doesn't box). */
   a = 0;
   b = 0;
-  /** The buffer that was read last, and a view of it: many items in a row come from the same buffer. */
+  /** The last buffer read, and a view of it. Many consecutive items come from the same buffer. */
   private source: Uint8Array = EMPTY_BYTES;
   private view = NO_VIEW;
 
-  /** Drops the reference to the buffer that was read last: it may keep an arena of the table alive. */
+  /** Drops the reference to the last buffer read, which may keep one of the table's arenas alive. */
   forget(): void {
     this.source = EMPTY_BYTES;
     this.view = NO_VIEW;
   }
 
-  /** Spares creating a view of these bytes. */
+  /** Supplies an existing view of these bytes, to avoid creating one. */
   use(bytes: Uint8Array, view: DataView): void {
     this.source = bytes;
     this.view = view;
@@ -163,7 +164,10 @@ export class Digest {
     this.tail(bytes, wordsEnd, end);
   }
 
-  /** Mixes in whole words of a field whose length was mixed in before. May be called for one part after another, each of whole blocks. */
+  /**
+   * Mixes in the whole words of a field whose length was already mixed in. May be called repeatedly for consecutive
+   * parts that consist of whole blocks.
+   */
   wholeWords(bytes: Uint8Array, start: number, end: number): void {
     if (end - start >= VIEW_BYTES_MIN) {
       this.longBytes(bytes, start, end);
@@ -209,7 +213,7 @@ export class Digest {
     this.end();
   }
 
-  /** Begins a digest with everything of an item that comes before the value's bytes. */
+  /** Starts a digest with all of the item's fields that precede the value's bytes. */
   beginItem(item: DigestedItem): void {
     this.begin();
     this.integer(item.version);
@@ -219,7 +223,7 @@ export class Digest {
     if (item.type !== 0) this.word(item.type);
   }
 
-  /** Ends the digest of a large collection. */
+  /** Finishes the digest of a large collection. */
   endWithTrees(trees: readonly RecordSums[]): void {
     for (const { count, sumA, sumB } of trees) {
       this.word(count);

@@ -1,6 +1,6 @@
 /**
- * A reusable view of one item, so that reads and writes of the table don't allocate. It is valid until the next call that
- * fills it or changes the table. As long as it is held it keeps the bytes that it points to in memory.
+ * A reusable view of one item, so that table reads and writes don't allocate. It is valid until the next call that
+ * fills it or changes the table. While it is referenced, it keeps the bytes that it points to in memory.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import type { Forest } from './tree.js';
@@ -17,9 +17,9 @@ export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
 export class Item {
   /** The table's hash of the key. */
   hash = 0;
-  /** Grows with every change in the shard; at least 1. */
+  /** Increases with every change in the shard. At least 1. */
   version = 0;
-  /** When the item expires, in milliseconds since the epoch; 0: never. */
+  /** When the item expires, in milliseconds since the epoch. 0 means never. */
   expiryMs = 0;
   /** Reads of the key since it was created, counted up to 3. Local to a replica, not part of the state. Set by the table. */
   readCount = 0;
@@ -31,14 +31,19 @@ export class Item {
   valueBytes: Uint8Array = EMPTY_BYTES;
   valueStart = 0;
   valueEnd = 0;
-  /** The value's bytes never change, so the table may show them until it has copied them. `setValue` resets it. */
+  /**
+   * Whether the value's bytes are immutable, so that the table may borrow them until it has copied them. `setValue`
+   * resets it.
+   */
   isValueLasting = false;
   /** The data type. `setValue` resets it. */
   type = STRING_TYPE;
-  /** The trees of a large collection, or null. Its value has no bytes, only a length, which is its charge. */
+  /**
+   * A large collection's trees, or null. The value of a large collection has no bytes, and its length is its charge.
+   */
   forest: Forest | null = null;
 
-  /** Whether the item is on disk (kv/cold/). Of an item that is to be stored it says where it goes. */
+  /** Whether the item is on disk (kv/cold/). For an item that is about to be stored, this selects the tier. */
   get isCold(): boolean {
     return this.position === COLD_POSITION;
   }
@@ -79,7 +84,7 @@ export class Item {
     this.forest = forest;
   }
 
-  /** Shows the value of `other`, whatever its type. */
+  /** Points this item at `other`'s value, regardless of its type. */
   setValueOf(other: StoredItem): void {
     const { type, forest } = other;
     this.setValue(other.valueBytes, other.valueStart, other.valueEnd);
@@ -87,7 +92,7 @@ export class Item {
     this.forest = forest;
   }
 
-  /** Drops the references to the item's bytes: they keep an arena of the table alive. */
+  /** Drops the references to the item's bytes, which keep one of the table's arenas alive. */
   release(): void {
     this.setKey(EMPTY_BYTES, 0, 0);
     this.setValue(EMPTY_BYTES, 0, 0);

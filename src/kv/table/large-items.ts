@@ -1,17 +1,18 @@
 /**
- * Items of more than a few kilobytes. Each has a buffer of its own, and a number in a directory. An item keeps its digest,
- * so that removing it doesn't cost another pass over megabytes.
+ * Stores items larger than a few kilobytes. Each has its own buffer, and a number in a directory. An item caches its
+ * digest, so that removing it doesn't need another pass over megabytes of data.
  *
- * A value that is appended to gets spare space behind it. Its next version then uses the same buffer, and costs only what
- * was appended. Only the newest of the versions that share a buffer is ever extended, so views still show the older ones.
- * Bytes in the middle of a value are overwritten in place, too, unless a view may show them: then the value is copied first.
+ * A value that is appended to gets spare space at its end. Its next version then reuses the buffer, and costs only the
+ * appended bytes. Only the newest version in a shared buffer is ever extended, so views can still read the older
+ * versions. Bytes in the middle of a value are also overwritten in place, unless a view may need them, in which case
+ * the value is copied first.
  *
- * The directory is divided into parts. `freeze` takes the list of parts, and a part that a view may use is copied before it
- * is changed (copy on write). A `LargeItem` never changes, except for its read count, its key's hash, a
+ * The directory is divided into parts. `freeze` captures the list of parts, and a part that a view may use is copied
+ * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count, its key's hash, a
  * deferred digest, and the copy of a borrowed value.
  *
- * A large collection is such an item too, with only its key in the buffer. It and its trees do change in place, as long as no
- * view may show them.
+ * A large collection is also a large item, with only its key in the buffer. The item and its trees do change in place,
+ * as long as no view may need them.
  */
 import { assert } from '../../base/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
@@ -21,17 +22,17 @@ import type { Forest } from './tree.js';
 
 const PART_BITS = 8;
 const PART_ITEMS = 1 << PART_BITS;
-/** Numbers are below this. */
+/** The exclusive upper bound for item numbers. */
 const LARGE_ITEMS_MAX = 2 ** 28;
 
-/** Spare space behind an extended value, as a share of its length. */
+/** The spare space after an extended value, as a fraction of its length. */
 const SPARE_RATIO = 1 / 8;
 
 export class LargeItem {
   readCount = 0;
   /** The hash of the key, once a scan has computed it; else -1. */
   keyHash = -1;
-  /** False while the digest is not computed, and not in the table's sum. */
+  /** False until the digest has been computed and added to the table's sum. */
   isSummed = true;
   /** Set while `bytes` has only the key, and perhaps the beginning of the value. */
   borrowed: BorrowedValue | null = null;
@@ -39,7 +40,10 @@ export class LargeItem {
   /** The trees of a large collection, and their charge when the item was last stored. */
   forest: Forest | null = null;
   forestBytes = 0;
-  /** The directory, and each view that keeps the item after it was removed. The last one releases the trees. */
+  /**
+   * A reference count: the directory, plus each view that keeps the item after its removal. The last user releases the
+   * trees.
+   */
   private users = 1;
 
   constructor(
@@ -50,9 +54,9 @@ export class LargeItem {
     readonly keyLength: number,
     public digestA: number,
     public digestB: number,
-    /** Number of freezes before the buffer was made. */
+    /** The number of freezes before the buffer was allocated. */
     readonly epoch: number,
-    /** The buffer that `bytes` is the beginning of, with the spare space behind it. */
+    /** The full buffer, which consists of `bytes` followed by the spare space. */
     readonly buffer = bytes,
   ) {}
 
@@ -71,14 +75,16 @@ export class LargeItem {
 
 interface Part {
   readonly items: (LargeItem | null)[];
-  /** Number of freezes before this copy was made. After another freeze a view may use it, and it must not change. */
+  /**
+   * The number of freezes before this copy was created. After another freeze, a view may use it, so it must not change.
+   */
   readonly epoch: number;
 }
 
 export class LargeItems {
   count = 0;
   contentBytes = 0;
-  /** Spare space behind extended values. */
+  /** The total spare space after extended values. */
   spareBytes = 0;
   /** Bytes of removed items that are still in a frozen view; counted once for each view. */
   pinnedBytes = 0;
@@ -139,8 +145,8 @@ export class LargeItems {
   }
 
   /**
-   * Replaces the item by a new version with these bytes at `offset` of the value. Behind a shorter value there are zeros. The
-   * caller computes its digest.
+   * Replaces the item with a new version that has these bytes at `offset` in the value. A shorter value is padded with
+   * zeros. The caller computes the digest.
    */
   edit(
     number: number,
@@ -175,12 +181,12 @@ export class LargeItems {
     this.spareBytes += item.spareBytes - old.spareBytes;
   }
 
-  /** Returns the trees of a large collection, which no view shows, so that they may be changed. */
+  /** Returns a large collection's trees, which aren't shared with any view and so may be changed. */
   forestToEdit(number: number): Forest {
     return this.unshared(number).forest as Forest;
   }
 
-  /** Replaces a large collection by a new version. Its trees are cloned, unless they are those of `forestToEdit`. */
+  /** Replaces a large collection with a new version. Its trees are cloned, unless they came from `forestToEdit`. */
   replaceForest(number: number, item: Item, digest: Digest): void {
     const forest = item.forest as Forest;
     const isEdited = forest === this.at(number).forest && !this.isShown(this.at(number));
@@ -206,7 +212,7 @@ export class LargeItems {
     return this.views.length > 0 && item.epoch !== this.epoch;
   }
 
-  /** The large collection with this number, after replacing it by a clone if a view may show it. */
+  /** The large collection with this number. If a view may need it, it is first replaced with a clone. */
   private unshared(number: number): LargeItem {
     const old = this.at(number);
     if (!this.isShown(old)) return old;
@@ -228,7 +234,7 @@ export class LargeItems {
     item.forestBytes = bytes;
   }
 
-  /** Releases all trees, in steps, once the last view has ended. Only views may be used from here on. */
+  /** Releases all trees incrementally once the last view has finished. After this call, only views may be used. */
   retire(): void {
     this.isRetired = true;
     if (this.views.length > 0 || this.forestBytes === 0) return;
@@ -252,7 +258,7 @@ export class LargeItems {
     this.free.push(number);
   }
 
-  /** The item is removed from the directory: counts its bytes for each view that still has it. */
+  /** Called when the item is removed from the directory. Counts its bytes for each view that still needs it. */
   private pin(number: number, item: LargeItem, bytes = item.contentBytes): void {
     for (const view of this.views) {
       if (view.keep(number, item, bytes)) this.pinnedBytes += bytes;
@@ -289,9 +295,9 @@ export class LargeItems {
 export class FrozenLargeItems {
   private part = 0;
   private index = 0;
-  /** By part, bytes of removed items that this view keeps in memory. */
+  /** For each part, the bytes of removed items that this view keeps in memory. */
   private readonly keptBytes: number[] = [];
-  /** By part, the large collections among those items. */
+  /** For each part, the large collections among those items. */
   private readonly keptForests: LargeItem[][] = [];
   /** An estimate of the pages that collections have replaced, but this view still needs. */
   private keptPageBytes = 0;
@@ -301,11 +307,11 @@ export class FrozenLargeItems {
     private readonly parts: (readonly (LargeItem | null)[] | null)[],
     /** The charge of all trees in the view. */
     private readonly forestBytes: number,
-    /** The view no longer keeps this many bytes; `isOver` when it has ended. */
+    /** Called when the view releases this many bytes. `isOver` is true if the view has finished. */
     private readonly onPassed: (bytes: number, isOver: boolean) => void,
   ) {}
 
-  /** Called before the item is removed: whether this view still has to show it. */
+  /** Called before the item is removed. Returns whether this view still needs it. */
   keep(number: number, item: LargeItem, bytes: number): boolean {
     const part = number >>> PART_BITS;
     if (this.parts[part]?.[number & (PART_ITEMS - 1)] !== item) return false;
@@ -317,7 +323,10 @@ export class FrozenLargeItems {
     return true;
   }
 
-  /** A collection has replaced this many bytes of pages. Returns how many of them the view may be keeping. */
+  /**
+   * Called when a collection has replaced this many bytes of pages. Returns how many of those bytes the view may be
+   * keeping.
+   */
   keepPages(bytes: number): number {
     const kept = Math.min(bytes, this.forestBytes - this.keptPageBytes);
     this.keptPageBytes += kept;
@@ -365,17 +374,17 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.type = large.type;
 }
 
-/** One step copies and hashes this much, in some tenths of a millisecond. */
+/** One step copies and hashes this many bytes, in a few tenths of a millisecond. */
 const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
 
-/** A value of a single piece is copied at once. */
+/** A value that fits in a single piece is copied immediately instead of being borrowed. */
 export function isWorthBorrowing(item: Item): boolean {
   return item.isValueLasting && item.valueEnd - item.valueStart > PIECE_BYTES;
 }
 
 /**
- * A large value that the table shows from the bytes that it came in, usually a log entry, until it has a copy of its own. The
- * copy and the item's digest are made a piece at a time, so that no step takes long, however large the value is.
+ * A large value that the table serves from its original buffer, usually a log entry, until the table has its own copy.
+ * The value is copied and hashed one piece at a time, so that no step takes long, regardless of the value's size.
  */
 export class BorrowedValue {
   readonly bytes: Uint8Array;
@@ -388,7 +397,7 @@ export class BorrowedValue {
     this.digest.beginItem(item);
   }
 
-  /** Copies the next piece to the value that begins at `valueStart` of `target`. Returns true when that was the last one. */
+  /** Copies the next piece to the value that starts at `valueStart` in `target`. Returns true after the last piece. */
   copyPiece(target: Uint8Array, valueStart: number): boolean {
     const { bytes, digest, copiedBytes: from } = this;
     const to = (this.copiedBytes = Math.min(bytes.length, from + PIECE_BYTES));
@@ -402,17 +411,17 @@ export class BorrowedValue {
   }
 }
 
-/** About 10 ms of hashing. A larger value is then the only one. */
+/** About 10 ms of hashing. A larger value can be deferred only if it is the only deferred value. */
 export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * Large items that were edited and whose digests are not computed yet. Otherwise each byte that is written to a value of
- * 8 MiB would cost a pass over all of it. Their total size is bounded, so that computing the table's sum takes bounded
- * time.
+ * Large items that were edited, and whose digests haven't been computed yet. Without deferral, writing one byte to an 8
+ * MiB value would cost a pass over the whole value. Their total size is bounded, so that computing the table's sum
+ * takes bounded time.
  */
 export class DeferredDigests {
   private bytes = 0;
-  /** Length by position, the oldest first. */
+  /** Maps positions to lengths, oldest first. */
   private readonly lengths = new Map<number, number>();
 
   get count(): number {

@@ -1,26 +1,36 @@
 /**
- * The index of a table. For each item it has a position of 32 bits and a tag, which is the last 8 bits of the key's hash.
- * Items are in pages of about 48, in no order, and a page is searched by comparing four tags at a time. The index grows by
- * splitting one page, and shrinks by merging two (`PageDirectory`).
+ * A table's index. For each item it stores a 32-bit position and a tag, which is the last 8 bits of the key's hash.
+ * Items are kept unordered in pages of about 48, and a page is searched by comparing four tags at a time. The index
+ * grows by splitting one page, and shrinks by merging two (`PageDirectory`).
  *
- * Most methods work on the page that was opened last. The index doesn't know keys: a split asks the table for hashes.
+ * Most methods work on the most recently opened page. The index doesn't store keys, so a split gets the hashes from the
+ * table.
  */
 import { assert } from '../../base/index.js';
 import { FRAME_BYTES, FRAME_WORDS, type FrameOwner, type FramePool, type FrameSlot } from './arenas.js';
 
-/** Average number of items in a page: pages then have 32 to 64. Fewer cost more memory for pages, more cost search time. */
+/**
+ * The average number of items per page, which gives pages of 32 to 64 items. Smaller pages use more memory, and larger
+ * pages take longer to search.
+ */
 const PAGE_ITEMS = 48;
-/** Two pages are merged when the average is below this: far from `PAGE_ITEMS`, so that pages aren't split and merged in turns. */
+/**
+ * Two pages are merged when the average falls below this. It is far below `PAGE_ITEMS`, so that pages aren't repeatedly
+ * split and merged.
+ */
 const PAGE_ITEMS_MIN = 24;
-/** Pages that `expect` creates at most: 8 MiB of directory, enough for 50 million items. Further pages come by splitting. */
+/**
+ * The maximum number of pages that `expect` creates: an 8 MiB directory, enough for 50 million items. Further pages
+ * come from splits.
+ */
 const EXPECTED_PAGES_MAX = 2 ** 20;
-/** A block is replaced by the next smaller one when that would have this many free places. */
+/** A block is replaced with the next smaller size when that size would leave this many free slots. */
 const SPARE_ON_SHRINK = 2;
 const NO_WORDS = new Int32Array(0);
 
 export class PageIndex {
   itemCount = 0;
-  /** Number of the open page, and of the items in it. */
+  /** The open page's number and item count. */
   page = 0;
   count = 0;
   /** Keeps the compiler from removing the reads of `prefetch`. */
@@ -34,7 +44,7 @@ export class PageIndex {
   private words: Int32Array = NO_WORDS;
   private tagsAt = 0;
   private positionsAt = 0;
-  /** Items that a split or merge moves from one page to another. The arrays are reused, and never get shorter. */
+  /** Items that a split or merge moves from one page to another. The arrays are reused, and never shrink. */
   private readonly movedTags: number[] = [];
   private readonly movedPositions: number[] = [];
   private movedCount = 0;
@@ -85,7 +95,7 @@ export class PageIndex {
     this.prefetchedSum = sum;
   }
 
-  /** First slot of the open page from `slot` on that may have the tag of `hash`; -1 when there is none. */
+  /** The open page's first slot, starting at `slot`, that may have `hash`'s tag, or -1 if there is none. */
   match(hash: number, slot: number): number {
     const { words, tagsAt, count } = this;
     const pattern = Math.imul(hash & 0xff, 0x01010101);
@@ -93,7 +103,7 @@ export class PageIndex {
     let ignored = ~(-1 << ((slot & 3) * 8));
     for (let at = slot & ~3; at < count; at += 4) {
       const differing = (words[tagsAt + (at >> 2)] as number) ^ pattern;
-      // The lowest bit set marks a byte that is 0. Bits above it may be wrong: that only costs a comparison of keys.
+      // The lowest set bit marks a zero byte. Higher bits may be false positives, which only cost a key comparison.
       const zeros = (differing - 0x01010101) & ~differing & 0x80808080 & ~ignored;
       if (zeros !== 0) {
         const found = at + ((31 - Math.clz32(zeros & -zeros)) >> 3);
@@ -121,7 +131,10 @@ export class PageIndex {
     throw this.lost(position);
   }
 
-  /** Prepares an empty index for this many items: creates their pages, and makes first blocks about as large as needed. */
+  /**
+   * Prepares an empty index for this many items. Creates their pages, and sizes the first blocks to about what they
+   * will need.
+   */
   expect(itemCount: number): void {
     const { directory } = this;
     assert(this.itemCount === 0, 'items are expected by an index that has some');
@@ -130,7 +143,7 @@ export class PageIndex {
     this.expected = pages * PAGE_ITEMS;
   }
 
-  /** Adds an item to the open page, which must be that of its hash. */
+  /** Adds an item to the open page, which must be the page for the item's hash. */
   insert(hash: number, position: number): void {
     if (this.count === this.capacity) {
       const count = this.capacity === 0 ? this.firstCount() : this.count + 1;
@@ -141,7 +154,10 @@ export class PageIndex {
     this.itemCount++;
   }
 
-  /** The likely minimum of items in the open page: two of three pages are within a standard deviation of the mean. */
+  /**
+   * A likely lower bound for the open page's item count. Two out of three pages are within one standard deviation of
+   * the mean.
+   */
   private firstCount(): number {
     if (this.itemCount >= this.expected) return 1;
     const mean = this.expected / 2 ** this.directory.levelOf(this.page);
@@ -199,7 +215,7 @@ export class PageIndex {
     return from;
   }
 
-  /** Merges the last page into the one that it was split from; returns the number of that one. */
+  /** Merges the last page into the page that it was split from, and returns that page's number. */
   merge(): number {
     const { directory, movedTags, movedPositions } = this;
     this.openPage(directory.pageCount - 1);
@@ -219,7 +235,7 @@ export class PageIndex {
     return this.page;
   }
 
-  /** Closes the open page: its words would keep a dropped arena alive. */
+  /** Closes the open page, whose words would otherwise keep a dropped arena alive. */
   close(): void {
     this.words = NO_WORDS;
     this.count = 0;
@@ -227,7 +243,7 @@ export class PageIndex {
     this.capacity = 0;
   }
 
-  /** Gives the memory back, in steps later on. The index must not be used again. */
+  /** Queues the memory to be released incrementally. The index must not be used again. */
   retire(): void {
     this.blocks.retire();
   }
@@ -319,18 +335,18 @@ const PART_BITS = 9;
 const PART_PAGES = 1 << PART_BITS;
 /** Initial size of the first part, which is doubled until it has `PART_PAGES`. */
 const FIRST_PAGES = 8;
-/** Classes of blocks are below this. */
+/** The number of bits for a block's size class. */
 const CLASS_BITS = 6;
 /** With more pages than 2^24 all items of a page would have the same tag, which is the last 8 bits of the hash. */
 const PAGES_MAX = 2 ** 24;
 
 /**
- * Linear hashing: maps a hash to its page, and a page to its block. The leading bits of the hash, in reverse order, are the
- * page number. With P pages and 2^L <= P < 2^(L+1) these are the first L bits, or L + 1 for pages that were split already.
- * So each page has a range of hashes, and pages are added and removed at the end, one at a time.
+ * Linear hashing, which maps a hash to its page, and a page to its block. The page number is the hash's leading bits in
+ * reverse order. With P pages and 2^L <= P < 2^(L+1), it uses the first L bits, or L + 1 bits for pages that have
+ * already been split. So each page covers a range of hashes, and pages are added and removed at the end, one at a time.
  *
- * An entry has two words: the address of the block, and item count and size class. Entries are stored in parts of 512, so
- * that the directory grows without copying all of it.
+ * An entry has two words: one for the block's address, and one for the item count and size class. Entries are stored in
+ * parts of 512, so that the directory can grow without being copied in full.
  */
 class PageDirectory {
   /** 2^level <= pageCount < 2^(level+1). */
@@ -338,7 +354,7 @@ class PageDirectory {
   private level = 0;
   private readonly parts: Int32Array[] = [new Int32Array(FIRST_PAGES * 2)];
 
-  /** Number of the page of this hash, signed or not. */
+  /** The page number for this hash, which may be signed or unsigned. */
   pageOf(hash: number): number {
     const bits = reverseBits(hash);
     const page = bits & ((1 << this.level) - 1);
@@ -369,7 +385,7 @@ class PageDirectory {
       (count << CLASS_BITS) | size;
   }
 
-  /** The page that is split next. After `removeLast` it is the one that the last page is merged into. */
+  /** The page that is split next. After `removeLast`, this is the page that the last page is merged into. */
   get splitPage(): number {
     return this.pageCount - (1 << this.level);
   }
@@ -456,16 +472,16 @@ function classFor(count: number): number {
 }
 
 /**
- * The memory of the index: one block for each page that has items.
+ * The index's memory, with one block for each non-empty page.
  *
- *   block: page number | tags, four in a word | positions, one in a word
+ *   block: page number | tags, four per word | positions, one per word
  *
- * There are about thirty size classes, each about an eighth larger than the one before, chosen so that a whole number of
- * blocks fills a frame. Blocks of a class fill frames of their own without gaps: when one is freed, the last of its class
- * moves into its place. So at most one frame for each class is partly empty. Pages of more than 800 items, which only
- * equal hashes can cause, have an array of their own (class `SINGLE`).
+ * There are about thirty size classes, each about an eighth larger than the previous one, and chosen so that a whole
+ * number of blocks fills a frame. Each class fills its own frames without gaps: when a block is freed, the last block
+ * of its class moves into its place. So at most one frame per class is partly empty. A page with more than 800 items,
+ * which only equal hashes can cause, has its own array (class `SINGLE`).
  *
- * An address is the index of a word over all slots, as a signed 32-bit integer. It is invalid after any call that frees a
+ * An address is a word's index across all slots, as a signed 32-bit integer. It is invalid after any call that frees a
  * block.
  */
 class PageBlocks implements FrameOwner {
@@ -479,7 +495,7 @@ class PageBlocks implements FrameOwner {
 
   constructor(
     private readonly pool: FramePool,
-    /** The block of a page was moved to this address. */
+    /** Called when a page's block has moved to this address. */
     private readonly onMoved: (page: number, address: number) => void,
   ) {}
 
@@ -493,7 +509,10 @@ class PageBlocks implements FrameOwner {
     return size === SINGLE ? 0 : address & SLOT_MASK;
   }
 
-  /** Returns the address of a new block for `page`, of class `size`. `count` matters for class `SINGLE` alone. Not zeroed. */
+  /**
+   * Returns the address of a new block of class `size` for `page`. `count` matters only for class `SINGLE`. The block
+   * isn't zeroed.
+   */
   allocate(size: number, count: number, page: number): number {
     if (size === SINGLE) return this.allocateSingle(count, page);
     const frames = this.frames[size] as number[];
@@ -536,12 +555,12 @@ class PageBlocks implements FrameOwner {
     }
   }
 
-  /** Gives all frames back, in steps later on. The blocks must not be used again. */
+  /** Queues all frames to be released incrementally. The blocks must not be used again. */
   retire(): void {
     for (const frames of this.frames) this.pool.retire(frames);
   }
 
-  /** Called by the pool when it wants the frame back: moves its blocks to another frame. */
+  /** Called by the pool to reclaim the frame. Moves the frame's blocks to another frame. */
   moveFrame(frame: number): void {
     const size = this.frames.findIndex((frames) => frames.includes(frame));
     const frames = this.frames[size];
@@ -591,7 +610,7 @@ class PageBlocks implements FrameOwner {
   }
 }
 
-/** How many items an array of class `SINGLE` has room for: a multiple of 4. */
+/** The capacity, in items, of an array of class `SINGLE`. Always a multiple of 4. */
 function capacityOfSingle(words: Int32Array): number {
   return ((words.length - 1) * 4) / 5;
 }
@@ -616,20 +635,20 @@ function capacities(): number[] {
 }
 
 /**
- * Finds the pages of the index that have expired items. It keeps a lower bound of the earliest expiry in each page, and the
- * least of these for each part of 512 pages. A bound is made exact when its page is visited. A part without expiries takes
- * no memory.
+ * Finds the index pages that have expired items. It keeps a lower bound for each page's earliest expiry, and the
+ * minimum of these bounds for each part of 512 pages. A bound is made exact when its page is visited. A part without
+ * expiries uses no memory.
  */
 export class DuePages {
-  /** By part; null while none of its pages has an item with an expiry. */
+  /** Indexed by part. Null while none of the part's pages has an item with an expiry. */
   private readonly parts: (Float64Array | null)[] = [];
-  /** The least in each part. */
+  /** The minimum bound in each part. */
   private readonly leasts: number[] = [];
   private least = Infinity;
   /** Whether `least` may be too low or too high. */
   private isStale = false;
 
-  /** An item with this expiry was added to the page. */
+  /** Records that an item with this expiry was added to the page. */
   lower(page: number, expiryMs: number): void {
     const part = page >>> PART_BITS;
     while (this.parts.length <= part) {
@@ -643,7 +662,7 @@ export class DuePages {
     if (expiryMs < this.least) this.least = expiryMs;
   }
 
-  /** The earliest expiry in the page is this; Infinity when it has none. */
+  /** Sets the page's earliest expiry. Infinity means that it has none. */
   set(page: number, earliestMs: number): void {
     const part = page >>> PART_BITS;
     const bounds = this.parts[part] ?? null;
@@ -672,7 +691,7 @@ export class DuePages {
     assert(this.leastMs <= bound, `page ${page} is due before all`);
   }
 
-  /** The first page from `from` on whose bound is at or before `nowMs`; -1 when there is none. */
+  /** The first page, starting at `from`, whose bound is at or before `nowMs`, or -1 if there is none. */
   nextPage(from: number, nowMs: number): number {
     for (
       let part = from >>> PART_BITS, at = from & (PART_PAGES - 1);

@@ -31,7 +31,10 @@ export const BLOBS_AT = 16;
 export const OFFSETS_AT = 18;
 export const LEAF_CAPACITY = PAGE_BYTES - OFFSETS_AT;
 
-/** What a branch has for each child, as the offset of its array. `prefix` is the first of three words. */
+/**
+ * The columns that a branch stores for each child, as the offsets of their arrays. `prefix` is the first of three
+ * words.
+ */
 export const Column = { child: 32, count: 284, charge: 536, sumA: 788, sumB: 1040, prefix: 1292 } as const;
 export const COLUMN_BYTES = 4 * CHILDREN_MAX;
 export const PREFIX_WORDS = 3;
@@ -43,7 +46,7 @@ export interface RecordView {
   end: number;
 }
 
-/** The number of frozen views that were begun in this process. */
+/** The number of frozen views created in this process. */
 let epoch = 0;
 /** Blocks without references, which still hold references to their children. */
 const garbage: number[] = [];
@@ -64,7 +67,7 @@ export class Page extends Block {
     return this;
   }
 
-  /** Replaces the open page by a copy, and gives up one reference to the original. */
+  /** Replaces the open page with a copy, and releases one reference to the original. */
   unshare(): void {
     const { number, bytes, at } = this;
     this.allocate(PAGE_BYTES);
@@ -93,7 +96,7 @@ export class Page extends Block {
     return this.isLeaf ? this.field(USED_AT) / LEAF_CAPACITY : this.count / CHILDREN_MAX;
   }
 
-  /** Takes (1) or gives up (-1) a reference to each child or blob in `[from, to)`. */
+  /** Acquires (1) or releases (-1) a reference to each child or blob in `[from, to)`. */
   addReferences(from: number, to: number, change: 1 | -1): void {
     const { isLeaf } = this;
     if (isLeaf && this.field(BLOBS_AT) === 0) return;
@@ -103,7 +106,7 @@ export class Page extends Block {
     }
   }
 
-  /** Appends the cells or children of `source` from `from` on. They must fit. References are not changed. */
+  /** Appends `source`'s cells or children, starting at `from`. They must fit. Reference counts aren't changed. */
   append(source: Page, from: number): void {
     const { count } = this;
     const added = source.count - from;
@@ -152,7 +155,7 @@ export class Page extends Block {
     return this.field(USED_AT) + OFFSET_BYTES + cellBytes <= LEAF_CAPACITY;
   }
 
-  /** Makes room for a cell, and returns its position in `bytes`. */
+  /** Reserves space for a cell, and returns its position in `bytes`. */
   insertCell(index: number, cellBytes: number, isBlob: boolean): number {
     const { bytes, view, at, count } = this;
     if (this.field(CELLS_AT) - cellBytes < OFFSETS_AT + 2 * (count + 1)) this.closeGaps();
@@ -207,7 +210,7 @@ export class Page extends Block {
 
   // Branches.
 
-  /** The word of a child in a `Column`, as a signed integer. */
+  /** A child's word in a `Column`, as a signed integer. */
   get(column: number, index: number): number {
     return this.view.getInt32(this.at + column + 4 * index, true);
   }
@@ -220,7 +223,7 @@ export class Page extends Block {
     this.set(column, index, (this.get(column, index) + change) | 0);
   }
 
-  /** Its other columns are 0. */
+  /** Inserts a child, with all other columns set to 0. */
   insertChild(index: number, child: number): void {
     const { bytes, view, at, count } = this;
     for (let column = at + Column.child; column < at + PAGE_BYTES; column += COLUMN_BYTES) {
@@ -250,7 +253,7 @@ export function createBlob(bytes: Uint8Array, start: number, end: number): numbe
   return blob.number;
 }
 
-/** Gives up a reference. The block, and everything below it, is freed later by `reclaimPages`. */
+/** Releases a reference. An unreferenced block, and everything below it, is freed later by `reclaimPages`. */
 export function release(number: number): void {
   if (addReferences(number, -1) === 0) garbage.push(number);
 }
@@ -260,14 +263,15 @@ export function releaseInSteps(step: () => boolean): void {
   pendingReleases.push(step);
 }
 
-/** Call when a frozen view begins. */
+/** Call when a frozen view is created. */
 export function onFreeze(): void {
   epoch = (epoch + 1) | 0;
 }
 
 /**
- * Frees up to `extraBlocks` blocks more than twice as many as were allocated since the last call, so garbage can't pile up.
- * Returns false if there was nothing to do. It moves blocks: no `RecordView` or open page may be used afterwards.
+ * Frees up to twice as many blocks as were allocated since the last call, plus `extraBlocks`, so that garbage can't
+ * pile up. Returns false if there was nothing to do. This moves blocks, so it invalidates every `RecordView` and open
+ * page.
  */
 export function reclaimPages(extraBlocks: number): boolean {
   let left = extraBlocks + 2 * (blockCounts.allocated - allocatedBeforeReclaim);
@@ -286,7 +290,7 @@ export function reclaimPages(extraBlocks: number): boolean {
   return true;
 }
 
-/** A view of nothing. */
+/** Creates an empty view. */
 export function emptyRecordView(): RecordView {
   return { bytes: EMPTY_BYTES, start: 0, end: 0 };
 }

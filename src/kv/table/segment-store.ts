@@ -1,10 +1,10 @@
 /**
- * Stores the items of a table: small ones in segments, large ones in buffers of their own. The position of an item has 32
- * bits: segment number and offset, or from `LARGE_FROM` on the number of a large item.
+ * Stores a table's items: small items in segments, and large items in their own buffers. An item's position has 32
+ * bits. It is either a segment number and offset or, from `LARGE_FROM` up, the number of a large item.
  *
- * Two segments are open: one for writes, and one for items that compaction moves, so that new items aren't mixed with old
- * ones. All others are full. They are in the garbage lists, except for the victim of compaction, and for segments that
- * compaction found pinned by a frozen view (`parked`).
+ * Two segments are open: one for writes, and one for items that compaction moves, so that new items aren't mixed with
+ * old items. All other segments are full. They are in the garbage lists, except for the compaction victim and for
+ * segments that compaction found pinned by a frozen view (`parked`).
  */
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
@@ -12,14 +12,17 @@ import type { Digest } from './hashing.js';
 import { STRING_TYPE, type Item } from './item.js';
 import { LargeItems, viewLarge } from './large-items.js';
 
-/** Positions from here on are those of large items. */
+/** Positions at or above this value refer to large items. */
 export const LARGE_FROM = 0xf0000000;
 const SEGMENTS_MAX = LARGE_FROM / SEGMENT_BYTES;
-/** The most bytes of small items in one table, with garbage. Write admission keeps a shard's charge below it. */
+/** The maximum size of a table's small items, including garbage. Write admission keeps a shard's charge below it. */
 export const SMALL_ITEMS_BYTES_MAX = SEGMENTS_MAX * SEGMENT_BYTES;
-/** Segments that only compaction may use: without a free segment it couldn't free others. */
+/** Segments reserved for compaction, which needs a free segment in order to free others. */
 const SEGMENTS_RESERVED = 64;
-/** An item with more bytes of key and value is large. An eighth of a segment, which bounds the unused space at its end. */
+/**
+ * An item whose key and value exceed this size is large. It is an eighth of a segment, which bounds the unused space at
+ * a segment's end.
+ */
 export const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
 /** Parked segments that are checked again for each victim. */
 const UNPARK_COUNT = 8;
@@ -37,10 +40,10 @@ export class SegmentStore {
   pinnedBytes = 0;
   /** Keeps the compiler from removing the reads of `prefetch`. */
   prefetchedSum = 0;
-  /** Incremented when the last view ends, which makes `pinnedBytes` of all segments void at once. */
+  /** Incremented when the last view finishes, which invalidates every segment's `pinnedBytes` at once. */
   private pinRound = 0;
   readonly garbage: GarbageLists;
-  /** Full segments that were pinned by a frozen view when compaction wanted to empty them. */
+  /** Full segments that were pinned by a frozen view when compaction tried to empty them. */
   private readonly parked: Segment[] = [];
   /** Index of the parked segment that is checked next. */
   private parkedAt = 0;
@@ -63,8 +66,8 @@ export class SegmentStore {
   }
 
   /**
-   * Appends a new item; returns its position. When a frozen view pins so much garbage that no segment is left, a small item
-   * is stored as a large one: this takes more memory, but never fails. For `versionsAhead` see `Segment.append`.
+   * Appends a new item and returns its position. If a frozen view pins so much garbage that no segment is left, a small
+   * item is stored as a large item. That uses more memory, but never fails. For `versionsAhead`, see `Segment.append`.
    */
   add(item: Item, digest: Digest, readCount: number, versionsAhead = 0): number {
     const contentBytes = item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
@@ -86,8 +89,8 @@ export class SegmentStore {
   }
 
   /**
-   * Overwrites the item with the same key at `position`. Returns false, and changes nothing, when the new one doesn't fit
-   * exactly, or a frozen view still needs the old one. So an item that is written again and again makes no garbage.
+   * Overwrites the item with the same key at `position`, so that a frequently updated item creates no garbage. Returns
+   * false, and changes nothing, if the new item doesn't fit exactly or a frozen view still needs the old item.
    */
   overwrite(position: number, item: Item): boolean {
     if (position >= LARGE_FROM || item.forest !== null) return false;
@@ -98,7 +101,10 @@ export class SegmentStore {
     return segment.overwrite(offset, this.layout, item);
   }
 
-  /** Appends a copy of a small item in the victim of compaction, whose parts are at `layout`; returns its position. */
+  /**
+   * Appends a copy of a small item from the compaction victim, and returns its position. `layout` locates the item's
+   * parts.
+   */
   appendCompacted(from: Segment, fromOffset: number, layout: ItemLayout): number {
     let segment = (this.compacting ??= this.begin());
     let before = segment.used;
@@ -203,7 +209,7 @@ export class SegmentStore {
     }
   }
 
-  /** The same for an item in the victim of compaction, which is in no list and not pinned. */
+  /** Like `delete`, for an item in the compaction victim, which isn't pinned or in any list. */
   deleteFromVictim(victim: Segment, offset: number, bytes: number): void {
     victim.markDead(offset);
     victim.dead += bytes;
@@ -230,7 +236,7 @@ export class SegmentStore {
     return view;
   }
 
-  /** Called by the view when it ends. */
+  /** Called by the view when it finishes. */
   unfreeze(view: FrozenSegments): void {
     const index = this.views.indexOf(view);
     if (index < 0) return;
@@ -259,7 +265,10 @@ export class SegmentStore {
     }
   }
 
-  /** Takes the unpinned segment with about the most garbage out of the lists; null when there is none. */
+  /**
+   * Removes the unpinned segment with roughly the most garbage from the lists, and returns it. Returns null if there is
+   * none.
+   */
   takeVictim(): Segment | null {
     this.unpark();
     for (let segment = this.garbage.most(); segment !== null; segment = this.garbage.most()) {
@@ -291,7 +300,10 @@ export class SegmentStore {
     this.arenas.free(segment);
   }
 
-  /** Gives all memory back once the last view has ended. Only views may use the store from here on. Constant time. */
+  /**
+   * Releases all memory once the last view has finished. After this call, only views may use the store. Takes constant
+   * time.
+   */
   retire(): void {
     this.isRetired = true;
     if (this.views.length > 0) return;
@@ -379,7 +391,7 @@ export class SegmentStore {
     this.free(segment);
   }
 
-  /** Checks some parked segments again, and puts those back into the lists that are no longer pinned. */
+  /** Rechecks some parked segments, and returns any that are no longer pinned to the lists. */
   private unpark(): void {
     const { parked } = this;
     for (let left = UNPARK_COUNT; left > 0 && parked.length > 0; left--) {
@@ -398,8 +410,8 @@ const LIST_COUNT = 256;
 const NONE = -1;
 
 /**
- * Full segments ordered by their share of garbage, in 256 doubly linked lists. So a segment with nearly the most garbage is
- * found in constant time, and so is a segment's new list when one of its items is deleted.
+ * Full segments ordered by their share of garbage, in 256 doubly linked lists. It takes constant time to find a segment
+ * with nearly the most garbage, or to move a segment to its new list when one of its items is deleted.
  */
 class GarbageLists {
   /** First segment of each list. */
@@ -427,14 +439,14 @@ class GarbageLists {
     segment.list = NONE;
   }
 
-  /** Moves a segment to the right list after an item of it was deleted. */
+  /** Moves a segment to the right list after one of its items is deleted. */
   update(segment: Segment): void {
     if (listOf(segment) === segment.list) return;
     this.remove(segment);
     this.insert(segment);
   }
 
-  /** A segment with about the most garbage; null when all have less than a 256th. */
+  /** A segment with roughly the most garbage, or null if all segments have less than 1/256 garbage. */
   most(): Segment | null {
     for (let list = LIST_COUNT - 1; list > 0; list--) {
       const number = this.first[list] as number;
@@ -454,14 +466,14 @@ function listOf(segment: Segment): number {
 }
 
 /**
- * A view of a store's segments as they were at one moment. The segments of that moment are pinned until the view has read
- * them: the store keeps the bytes of items that are deleted in them, and records when each was deleted. So an item is in
- * the view if it is live, or was deleted after the freeze.
+ * A point-in-time view of a store's segments. The segments that existed at the freeze are pinned until the view has
+ * read them: the store keeps the bytes of items deleted from them, and records when each item was deleted. So an item
+ * is in the view if it is live, or was deleted after the freeze.
  */
 export class FrozenSegments {
-  /** Segments below this number are read, and no longer pinned. */
+  /** Segments below this number have been read, and are no longer pinned. */
   cursor = 0;
-  /** Offsets of the items to show in the segment at the cursor, and how many of them were shown. */
+  /** The offsets of the items to return from the segment at the cursor, and how many have been returned. */
   private offsets: number[] = [];
   private shown = 0;
   private isOpen = false;
@@ -477,7 +489,7 @@ export class FrozenSegments {
     readonly epoch: number,
     /** Segment numbers in use at the time of the freeze are below this. */
     private readonly numberEnd: number,
-    /** How many bytes were used of the segments that were not full. */
+    /** The used size of each segment that wasn't full at the freeze. */
     private readonly ends: ReadonlyMap<number, number>,
   ) {
     this.bytes = store.usedBytes + store.large.contentBytes;
@@ -523,7 +535,10 @@ export class FrozenSegments {
     this.store.onPassed(this.cursor - 1);
   }
 
-  /** Lists all items of the segment to show. Later deletions don't matter: bytes stay until the segment is passed. */
+  /**
+   * Lists all of the segment's items that are in the view. Later deletions don't matter, because the bytes stay until
+   * the view has read the segment.
+   */
   private open(segment: Segment): void {
     this.isOpen = true;
     const end = this.ends.get(segment.number) ?? segment.used;
@@ -550,10 +565,10 @@ const HAS_EXPIRY = 8;
 const HAS_KEY_LENGTH = 16;
 const HAS_VALUE_LENGTH = 32;
 const FORM_SHIFT = 6;
-/** A bit in a value length of two bytes. */
+/** A flag bit in a two-byte value length. */
 const HAS_TYPE = 0x4000;
 
-/** Length of the version field by its form. */
+/** The length of the version field for each form. */
 const FORM_BYTES = [2, 3, 4, 7] as const;
 /** Limits of the difference that fits into 2, 3 and 4 bytes. */
 const BIAS_2 = 2 ** 15;
@@ -570,20 +585,23 @@ const WORD_COPY_MAX = 512;
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
 /**
- * A segment of 64 KiB, to which items are appended like to a log. After that only the first byte of an item changes
- * (read count and `dead`), or the whole item is overwritten by a new version with the same layout.
+ * A 64 KiB segment, to which items are appended as in a log. After that, either only an item's first byte changes (read
+ * count and `dead`), or the whole item is overwritten by a new version with the same layout.
  *
- *   u8 head: bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows | 6-7 version form
- *   version       2, 3 or 4 bytes: difference to the version of the segment's first item, offset binary; or 7: the version
- *   key length    1 byte below 128, else 2; absent when equal to that of the segment's first item
- *   value length  the same; for a packed collection always 2 bytes with bit 14 set, and then u8 type
- *   expiry        in ms, if any: 5 bytes, counted from 2020; before 2020 and from 2054 on 8 bytes, the first of them 0xff
+ *   u8 head       bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows
+ *                 | 6-7 version form
+ *   version       2, 3 or 4 bytes: difference from the version of the segment's first item, in offset binary;
+ *                 7 bytes: the version itself
+ *   key length    1 byte if below 128, else 2; omitted if the segment's first item has the same length
+ *   value length  like the key length; for a packed collection, always 2 bytes with bit 14 set, then u8 type
+ *   expiry        in ms, if any: 5 bytes counted from 2020; 8 bytes starting with 0xff if before 2020 or after 2053
  *   key | value
  *
- * So an item of the usual length, without expiry, has 3 bytes besides key and value. An item that is overwritten
- * often gets a longer version field, up to two bytes more, so that later versions fit in place.
+ * So an item of the usual length and without an expiry has 3 bytes of overhead. A frequently overwritten item gets a
+ * version field that is up to two bytes longer, so that later versions fit in place.
  *
- * Offsets count from the segment's beginning, which is at `start` in the arena's `bytes`. `SegmentArenas` may move it.
+ * Offsets are relative to the segment's beginning, which is at `start` in the arena's `bytes`. `SegmentArenas` may move
+ * the segment.
  */
 export class Segment implements SlotHolder {
   bytes = EMPTY_BYTES as Uint8Array;
@@ -593,16 +611,16 @@ export class Segment implements SlotHolder {
   used = 0;
   /** Bytes of dead items. At most `used`. */
   dead = 0;
-  /** Lengths and version of the first item, which the headers of the others refer to. */
+  /** The first item's lengths and version, which the other items' headers refer to. */
   keyLength = -1;
   valueLength = -1;
   baseVersion = 0;
   /** While a frozen view pins the segment: offset of each deleted item, followed by the number of freezes before its deletion. */
   deletions: number[] | null = null;
-  /** Bytes of dead items that a frozen view needs. Void unless `pinRound` is that of the store. */
+  /** Bytes of dead items that a frozen view needs. Valid only if `pinRound` matches the store's. */
   pinnedBytes = 0;
   pinRound = -1;
-  /** Neighbours in the garbage list; -1: none. Set by `GarbageLists` alone. */
+  /** The neighbors in the garbage list, or -1. Set only by `GarbageLists`. */
   previous = -1;
   next = -1;
   /** The garbage list that the segment is in; -1 while it is open, being emptied, or parked. */
@@ -610,7 +628,7 @@ export class Segment implements SlotHolder {
 
   constructor(
     readonly number: number,
-    /** Number of freezes before the segment was created: only views of later freezes contain it. */
+    /** The number of freezes before the segment was created. Only views from later freezes contain it. */
     readonly createdEpoch: number,
   ) {}
 
@@ -654,7 +672,10 @@ export class Segment implements SlotHolder {
     return offset;
   }
 
-  /** Appends a copy of an item in another segment, at offset `from` with this layout. Returns the same as `append`. */
+  /**
+   * Appends a copy of the item at offset `from` in another segment, which has this layout. The result is as for
+   * `append`.
+   */
   appendFrom(other: Segment, from: number, layout: ItemLayout): number {
     const bodyStart = layout.bodyStart;
     const bodyBytes = layout.valueEnd - bodyStart;

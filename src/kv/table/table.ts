@@ -1,26 +1,25 @@
 /**
- * The interface of the table that holds a shard's items; `CompactTable` and `TieredTable` implement it.
- * Keys and values are bytes. A table
- * asks no clock: an expired item stays until it is removed.
+ * The interface of the table that holds a shard's items, implemented by `CompactTable` and `TieredTable`. Keys and
+ * values are bytes. A table never reads a clock, so an expired item stays until it is removed.
  */
 import type { Item } from './item.js';
 import type { Forest } from './tree.js';
 
-/** Refers to one version of one item without its key. After a hand-over, it may in very rare cases fit two items. */
+/** Refers to one version of one item without its key. After a hand-over, it may in very rare cases match two items. */
 export interface ItemRef {
   readonly hash: number;
   readonly version: number;
 }
 
-/** A view of a table as it was at one moment. */
+/** A point-in-time view of a table. */
 export interface FrozenItems {
   /** Fills `into` with the next item; false at the end. */
   next(into: Item): boolean;
-  /** Share of the view's bytes that are garbage in the table, and only kept for the view: about 0 to 1. */
+  /** The fraction of the view's bytes that are garbage in the table, and kept only for the view. Roughly 0 to 1. */
   readonly garbageShare: number;
-  /** Ends the view, and frees what it kept. Not needed after the last item. */
+  /** Closes the view, and frees the memory that it pinned. Not needed after the last item has been read. */
   release(): void;
-  /** The table was closed before all items were read: the view is incomplete. */
+  /** Whether the table was closed before all items were read, leaving the view incomplete. */
   readonly isCutOff: boolean;
 }
 
@@ -28,16 +27,16 @@ export interface Table {
   readonly itemCount: number;
   /** Bytes of all keys and values. */
   readonly contentBytes: number;
-  /** Items with an expiry, … */
+  /** The number of items with an expiry. */
   readonly expiringCount: number;
-  /** … and the average of their expiries, in milliseconds since the epoch; 0 without any. */
+  /** The average expiry time of those items, in milliseconds since the epoch, or 0 if there are none. */
   readonly averageExpiryMs: number;
   /** The two lanes of the sum of all items' digests. */
   readonly sumA: number;
   readonly sumB: number;
   /** False when `sumA` and `sumB` would have to hash edited or borrowed values first. */
   readonly isSummed: boolean;
-  /** Whether a value is still shown from the bytes that it came in: see `copyBorrowedPiece`. */
+  /** Whether any value is still served from its original buffer. See `copyBorrowedPiece`. */
   readonly isBorrowing: boolean;
   /** All memory of the table, in bytes. */
   readonly memoryBytes: number;
@@ -45,8 +44,8 @@ export interface Table {
   readonly pinnedBytes: number;
 
   /**
-   * Finds the item with this key (and its `hash`, signed or unsigned), and fills `into`. Without `needsValue`, a cold value
-   * may have only its length.
+   * Finds the item with this key and `hash` (signed or unsigned), and fills `into`. Without `needsValue`, only the
+   * length of a cold value may be loaded.
    */
   find(
     hash: number,
@@ -56,29 +55,39 @@ export interface Table {
     into: Item,
     needsValue?: boolean,
   ): boolean;
-  /** Loads what `find` will read for the first `count` hashes into the CPU cache. Ends the last lookup. */
+  /**
+   * Loads the memory that `find` will read for the first `count` hashes into the CPU cache. Invalidates the last
+   * lookup.
+   */
   prefetch(hashes: readonly number[], count: number): void;
-  /** Finds an item by hash and version, and fills `into`. `isWanted` sees each match in `into`, a cold value only as its length. */
+  /**
+   * Finds an item by hash and version, and fills `into`. `isWanted` is called with each match in `into`. At that point,
+   * only the length of a cold value is loaded.
+   */
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean;
-  /** Inserts the item, or replaces the one with its key. Copies the bytes and clones trees, but may borrow a large value that is lasting. */
+  /**
+   * Inserts the item, or replaces the item with the same key. Copies the bytes and clones trees, but may borrow a large
+   * value if `isValueLasting` is set.
+   */
   put(item: Item): void;
   /**
-   * The same as `put`, without another search: the item's key must be that of the last `find`, with no change since.
+   * Like `put`, but skips the search. The item's key must be the key of the last `find`, and the table must not have
+   * changed since.
    */
   putAtLookup(item: Item): void;
   /** Copies and hashes the next piece of a borrowed value, if there is one. Changes no item. */
   copyBorrowedPiece(): void;
-  /** Whether `editAtLookup` can be used for the item that `find` has just found: only for large strings. */
+  /** Whether `editAtLookup` can be used on the item that `find` has just found. True only for large strings. */
   canEdit(item: Item): boolean;
   /**
-   * The trees of the large collection that `find` has just found, to be changed in place. The table's figures stay as they
-   * are until the item is stored again with these trees, or removed.
+   * The trees of the large collection that `find` has just found, to be changed in place. The table's counts and sums
+   * aren't updated until the item is stored again with these trees, or removed.
    */
   forestToEdit(item: Item): Forest;
   /**
-   * Writes bytes over the value that `find` has just found, from `offset` on, as a new version. A gap before the offset is
-   * filled with zeros. `valueLength` is the new length: it is less than the old one only to undo an edit of the same entry.
-   * Costs only the bytes that are written, as a rule.
+   * Overwrites part of the value that `find` has just found, starting at `offset`, as a new version. A gap before the
+   * offset is filled with zeros. `valueLength` is the new length, which may be shorter than the old length only when
+   * undoing an edit from the same entry. The cost is usually proportional to the bytes written.
    */
   editAtLookup(
     version: number,
@@ -97,40 +106,43 @@ export interface Table {
   remove(item: Item): void;
   /** Removes all items. Frozen views still show them. */
   clear(): void;
-  /** Frees all memory, and ends all frozen views. The table must not be used again. */
+  /** Frees all memory, and cuts off all frozen views. The table must not be used again. */
   close(): void;
   /** Counts a read of the item that `find` has just found, up to 3. An item that is overwritten keeps its count. */
   countRead(item: Item): void;
   /**
-   * Visits items by hash, then by version, from `fromHash` on: fills `into` and calls `visit`, until that returns false. The
-   * order depends on the items alone, not on the table's layout. `visit` must not change the table. The work is
-   * proportional to the items visited, one page of the index, and the number of empty pages on the way. Without `needsValues`
-   * a value may have only its length, which spares the disk of a cold tier.
+   * Visits items in order of hash and then version, starting at `fromHash`. Fills `into` and calls `visit` for each
+   * item, until `visit` returns false. `visit` must not change the table. The order depends only on the items, not on
+   * the table's layout. The cost is the items visited, plus one index page and any empty pages along the way. Without
+   * `needsValues`, only a value's length may be loaded, which avoids disk reads in a cold tier.
    */
   scan(fromHash: number, into: Item, visit: () => boolean, needsValues?: boolean): void;
   /**
-   * Visits all items of one page of the index, in no order: fills `into` and calls `visit`, which must not change the table.
-   * `cursor` is 0 for the first page, then what the last call returned, which is 0 after the last page. A page has about 50
-   * items, and may be empty. `into` is released at the end.
+   * Visits all items in one index page, in no particular order. Fills `into` and calls `visit`, which must not change
+   * the table. Pass 0 as `cursor` for the first page, and then the previous call's result, which is 0 after the last
+   * page. A page has about 50 items, and may be empty. `into` is released at the end.
    */
   sweep(cursor: number, into: Item, visit: () => void): number;
-  /** A view of the present items, in no order, while the table goes on changing. Takes little time. */
+  /** A view of the current items, in no particular order, that stays valid while the table changes. Cheap to create. */
   freeze(): FrozenItems;
 
   /** At most `countMax` items with an expiry at or before `nowMs`. Its work is bounded, so it may return fewer than there are. */
   due(nowMs: number, countMax: number): ItemRef[];
-  /** Some expired items, from where the last call stopped. Unlike `due`, it gets past items that the caller leaves in place. */
+  /**
+   * Returns some expired items, resuming where the last call stopped. Unlike `due`, it moves past items that the caller
+   * doesn't remove.
+   */
   dueInTurn(nowMs: number): ItemRef[];
   /** A lower bound of when the next item expires; Infinity when no item has an expiry. */
   readonly nextDueMs: number;
 
   /**
-   * Gives memory back while the table is idle, by moving at most `itemsMax` items. Returns false when there was nothing to
-   * do. Changes no item.
+   * Releases memory while the table is idle, by moving at most `itemsMax` items. Returns false if there was nothing to
+   * do. Doesn't change any item.
    */
   maintain(itemsMax: number): boolean;
-  /** The same without the memory that all tables share. */
+  /** Like `maintain`, but leaves the memory shared by all tables alone. */
   compact(itemsMax: number): boolean;
-  /** `maintain` has begun to compact this table, and has not finished. */
+  /** Whether `maintain` has started compacting this table and hasn't finished. */
   readonly isCompacting: boolean;
 }

@@ -6,7 +6,7 @@ import { NO_BLOCK } from './blocks.js';
 import { Column, emptyRecordView, Page, type RecordView } from './pages.js';
 import { compareRecord, TreeReader, type Tree } from './tree.js';
 
-/** Gets the edits in ascending order. A rank is one of the tree with all earlier edits applied. */
+/** Receives the edits in ascending order. Each rank refers to the tree after all earlier edits have been applied. */
 export interface TreeEdits {
   remove(rank: number, count: number): void;
   insert(rank: number, record: RecordView): void;
@@ -115,7 +115,7 @@ class Gap {
     yield* this.replace(beforeEnd, afterEnd);
   }
 
-  /** For lists. Finds what pushes and pops leave unchanged, and records that were replaced one by one. */
+  /** For lists. Finds the records that pushes and pops left unchanged, and records that were replaced individually. */
   *align(beforeEnd: number, afterEnd: number): Generator<undefined, void> {
     const hasBoth = (): boolean => this.beforeRank < beforeEnd && this.afterRank < afterEnd;
     for (; hasBoth() && this.compare(beforeEnd - 1, afterEnd - 1) === 0; beforeEnd--, afterEnd--)

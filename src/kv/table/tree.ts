@@ -29,12 +29,12 @@ import {
 
 /** Two neighbors are merged if they fill at most this much of one page. */
 const MERGED_FILL_MAX = 0.9;
-/** A range of up to this many records is removed one by one, which spares hashing the rest of their page. */
+/** A range of up to this many records is removed one by one, which avoids rehashing the rest of their page. */
 const FEW_RECORDS = 8;
 
 /**
- * What a record counts against the memory limit: its cell, and in a sorted tree its share of the free space, since those
- * pages are about two thirds full. It decides results, so changing it needs a new cluster version.
+ * A record's charge against the memory limit: its cell plus, in a sorted tree, its share of the free space, since those
+ * pages are about two-thirds full. It affects command results, so changing it requires a new cluster version.
  */
 export function chargeOfRecord(length: number, isSorted: boolean): number {
   if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
@@ -42,8 +42,9 @@ export function chargeOfRecord(length: number, isSorted: boolean): number {
 }
 
 /**
- * The figures of a sequence of records. `sumA` and `sumB` add up the two lanes of their digests. If they are not sorted,
- * `sumB` also has each record's rank times its first lane, so that their order counts.
+ * The count, charge and digest sums of a sequence of records. `sumA` and `sumB` add up the two lanes of their digests.
+ * For unsorted records, `sumB` also includes each record's rank times its first lane, so that the sum depends on their
+ * order.
  */
 export class Summary {
   count = 0;
@@ -59,7 +60,7 @@ export class Summary {
     return this;
   }
 
-  /** Adds the figures of records that follow. */
+  /** Adds the totals of the records that follow in the sequence. */
   append(count: number, charge: number, sumA: number, sumB: number): void {
     this.sumB = (this.sumB + sumB + (this.isSorted ? 0 : Math.imul(this.count, sumA))) | 0;
     this.sumA = (this.sumA + sumA) | 0;
@@ -72,7 +73,8 @@ export class Summary {
   }
 }
 
-// Edits never pause, so all trees share these. `path[0]` is the root, and `indexes[level]` the child or cell on the way down.
+// Edits never pause, so all trees share these arrays. `path[0]` is the root, and `indexes[level]` is the child or cell
+// chosen at each level.
 const path: Page[] = [];
 const indexes: number[] = [];
 const left = new Page();
@@ -80,7 +82,7 @@ const right = new Page();
 const probed = new Page();
 const total = new Summary(false);
 const shown = emptyRecordView();
-/** The digest and the charge of the record that is being inserted, and of one in a page. */
+/** The digest and charge of the record that is being inserted (`added`), and of a record in a page (`stored`). */
 const added = new Digest();
 const stored = new Digest();
 let storedCharge = 0;
@@ -93,7 +95,9 @@ function pageAt(level: number): Page {
 
 export class Tree extends Summary {
   root = NO_BLOCK;
-  /** Bytes of pages that were copied while a frozen view may have shown them. The table reads and resets it. */
+  /**
+   * Bytes of pages that were copied while a frozen view may have needed them. The table reads and resets this count.
+   */
   copiedBytes = 0;
 
   /** Each clone must be released. */
@@ -155,7 +159,10 @@ export class Tree extends Summary {
     this.shorten();
   }
 
-  /** Removes a record of a sorted tree, or one at an end. Returns false, and leaves it, if it is alone in its page. */
+  /**
+   * Removes a record from a sorted tree, or from either end of a tree. Returns false, without removing it, if it is the
+   * only record in its page.
+   */
   private removeQuickly(rank: number): boolean {
     const depth = this.descend(rank);
     const leaf = pageAt(depth);
@@ -173,7 +180,7 @@ export class Tree extends Summary {
     return true;
   }
 
-  /** Removes a part of the records below `path[level]`, which is open to edit. */
+  /** Removes some of the records below `path[level]`, which is open for editing. */
   private removeBelow(level: number, from: number, to: number): void {
     const page = pageAt(level);
     if (page.isLeaf) {
@@ -227,7 +234,10 @@ export class Tree extends Summary {
     return page.number;
   }
 
-  /** Updates the figures along `path` for one record that was added (1) or removed (-1). Unless sorted, it is at an end. */
+  /**
+   * Updates the totals along `path` for one record that was added (1) or removed (-1). In an unsorted tree, the record
+   * must be first or last.
+   */
   private countOnPath(depth: number, sign: number, { a, b }: Digest, charge: number, isFirst: boolean): void {
     let isNewFirst = this.isSorted && indexes[depth] === 0;
     for (let level = depth - 1; level >= 0; level--) {
@@ -254,14 +264,19 @@ export class Tree extends Summary {
     this.sumB = (this.sumB + Math.imul(sign, (b + shift) | 0)) | 0;
   }
 
-  /** What ranks contribute to `sumB` because of a first or last record: it shifts all the others, or has their count as its rank. */
+  /**
+   * The rank-dependent change to `sumB` for a first or last record. A first record shifts the ranks of all other
+   * records, and a last record's rank is the number of other records.
+   */
   private shiftOf(count: number, sumA: number, sign: number, a: number, isFirst: boolean): number {
     if (this.isSorted) return 0;
     if (isFirst) return sign > 0 ? sumA : (sumA - a) | 0;
     return Math.imul(sign > 0 ? count : count - 1, a);
   }
 
-  /** Splits the full page `path[level]`, or first its parent if that is full too. The figures above them stay the same. */
+  /**
+   * Splits the full page `path[level]`, or first its parent if that is also full. The totals above them stay the same.
+   */
   private split(level: number, rank: number): void {
     const page = pageAt(level);
     if (level === 0) {
@@ -314,7 +329,7 @@ export class Tree extends Summary {
     }
   }
 
-  /** Computes everything that `parent` has about a child. */
+  /** Recomputes all columns that `parent` stores for a child. */
   private describe(parent: Page, index: number, child: Page): void {
     setFigures(parent, index, this.summarize(child));
     if (this.isSorted) setPrefix(parent, index, child);
@@ -348,8 +363,8 @@ export class Tree extends Summary {
 }
 
 /**
- * The child of a branch that has this rank, or the last child for the rank after the last record. Sets `skipped`. With the
- * branch's `count` of records, it searches from the nearer end.
+ * The branch's child that contains this rank, or the last child if the rank is just past the last record. Sets
+ * `skipped`. If the branch's record `count` is given, the search starts from the nearer end.
  */
 function childAt(branch: Page, rank: number, count = -1): number {
   if (count < 0 || rank === 0 || rank < count >>> 1) {
@@ -383,7 +398,7 @@ function setFigures(branch: Page, index: number, { count, charge, sumA, sumB }: 
   branch.set(Column.sumB, index, sumB);
 }
 
-/** A branch of a sorted tree has the first 12 bytes of each child's first record, which decide most comparisons. */
+/** A branch in a sorted tree stores the first 12 bytes of each child's first record, which settle most comparisons. */
 function setPrefix(branch: Page, index: number, child: Page): void {
   const { isLeaf } = child;
   if (isLeaf) child.show(0, shown);
@@ -397,14 +412,17 @@ function setPrefix(branch: Page, index: number, child: Page): void {
   }
 }
 
-/** Four bytes, padded with zeros from `end` on, as a signed integer that sorts as they do. */
+/** Reads four bytes, padded with zeros after `end`, as a signed integer that has the same sort order as the bytes. */
 function wordAt(bytes: Uint8Array, at: number, end: number): number {
   let word = 0;
   for (let i = at; i < at + 4; i++) word = (word << 8) | (i < end ? (bytes[i] as number) : 0);
   return word ^ 0x80000000;
 }
 
-/** Negative, zero or positive, as the record sorts before, with or after `bytes[start, end)`. */
+/**
+ * Returns a negative number, zero or a positive number if the record is less than, equal to or greater than
+ * `bytes[start, end)`.
+ */
 export function compareRecord(record: RecordView, bytes: Uint8Array, start: number, end: number): number {
   const { bytes: own, start: from } = record;
   const length = Math.min(record.end - from, end - start);
@@ -415,7 +433,7 @@ export function compareRecord(record: RecordView, bytes: Uint8Array, start: numb
   return record.end - from - (end - start);
 }
 
-/** Reads a tree. Ranks that are close together cost no search. Call `reset` again after the tree has changed. */
+/** Reads a tree. Reading nearby ranks needs no search. Call `reset` again after the tree has changed. */
 export class TreeReader {
   tree = NO_TREE;
   /** The leaf that was read last, which has the ranks in `[from, to)`. */
@@ -429,7 +447,7 @@ export class TreeReader {
     return this;
   }
 
-  /** Shows the record with this rank, until any tree is changed or `reclaimPages` runs. */
+  /** Points `into` at the record with this rank. The view is valid until any tree changes or `reclaimPages` runs. */
   read(rank: number, into: RecordView): void {
     if (rank >= this.from && rank < this.to) probed.open(this.leaf);
     else {
@@ -499,7 +517,9 @@ function firstRecordBelow(number: number): RecordView {
 
 const NO_TREE = new Tree(false);
 
-/** Drops the references to the bytes that trees used last: they would keep a dropped arena or a log entry in memory. */
+/**
+ * Drops the references to the bytes that trees last used, which would keep a dropped arena or a log entry in memory.
+ */
 export function forgetPages(): void {
   for (const page of [...path, left, right, probed]) page.close();
   shown.bytes = EMPTY_BYTES;
@@ -511,7 +531,7 @@ export function forgetPages(): void {
 export class Forest {
   constructor(readonly trees: Tree[]) {}
 
-  /** What it counts against the memory limit. Each tree takes at least a page. */
+  /** The collection's charge against the memory limit. Each tree takes at least one page. */
   get charge(): number {
     let charge = 0;
     for (const tree of this.trees) charge += PAGE_BYTES + tree.charge;
@@ -538,7 +558,7 @@ export class Forest {
   }
 }
 
-/** Visits the records of all trees of a forest, in order. The forest must not change meanwhile. */
+/** Visits the records of all of a forest's trees, in order. The forest must not change during the walk. */
 export class ForestWalk {
   /** The tree of the last record. */
   treeIndex = 0;
@@ -547,7 +567,7 @@ export class ForestWalk {
 
   constructor(private readonly forest: Forest) {}
 
-  /** Shows the next record; false at the end. */
+  /** Points `into` at the next record. Returns false at the end. */
   next(into: RecordView): boolean {
     for (const { trees } = this.forest; this.treeIndex < trees.length; this.treeIndex++, this.rank = 0) {
       const tree = trees[this.treeIndex] as Tree;

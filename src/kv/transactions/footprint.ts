@@ -1,6 +1,6 @@
 /**
- * Tells a leader which locks a request needs, before it appends the request (group/lock-queue.ts). No bytes make this throw: a malformed
- * request has no effect, so it needs none.
+ * Computes which locks a request needs, before the leader appends it (group/lock-queue.ts). This never throws, whatever
+ * the input. A malformed request has no effect, so it needs no locks.
  */
 import { ByteReader, EMPTY_BYTES, ShortBytesError } from '../../base/index.js';
 import { firstKeyAt, lastKeyAt } from '../commands/command.js';
@@ -23,12 +23,12 @@ export interface KeyHasher {
   hash(bytes: Uint8Array, start: number, end: number): number;
 }
 
-/** One object serves all requests, and is valid until the next `read`. */
+/** One instance is reused for all requests. Its fields are valid until the next `read`. */
 export class Footprint implements LockSet {
   readonly locks: number[] = [];
   isWholeShard = false;
   isRead = false;
-  /** It may also use keys that it doesn't name, as a script may. */
+  /** Whether the request may also use keys that it doesn't name, as a script can. */
   isUncertain = false;
   /** The first key for which `isWanted` was true; else null. */
   wantedKey: Uint8Array | null = null;

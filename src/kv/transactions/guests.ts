@@ -1,7 +1,8 @@
 /**
- * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). It runs on a scratch state that has
- * this shard's keys of the request and the *guests*, which are the other shards'. Large collections are shared with it, not copied.
- * Afterwards the shard stores its own changed keys, and the result has the changed guests. Each changed key gets one event.
+ * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). It runs on a
+ * scratch state that holds the request's keys from this shard, and the *guests*, which are its keys from other shards.
+ * Large collections are shared with the scratch state instead of being copied. Afterward, the shard stores its own
+ * changed keys, and returns the changed guests in the result. Each changed key gets one event.
  */
 import { appendCommand, ByteWriter, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -20,22 +21,22 @@ import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 
 const UNDECLARED_KEY =
   'ERR a script whose keys are in several shards can only use the keys that it declares. Declare this key, or see: quorate place --help';
-/** Setting up the scratch state. */
+/** The cost of setting up the scratch state. */
 const SCRATCH_STEPS = 2000;
 
 interface ScratchKey {
   readonly database: number;
   readonly name: Uint8Array;
   readonly isGuest: boolean;
-  /** `expiry` if only that has changed; null if nothing has. */
+  /** `expiry` if only the expiry has changed, and null if nothing has changed. */
   change: 'value' | 'expiry' | null;
   event: EventName;
 }
 
-/** The keys of the scratch state. It learns of their changes by being that state's feed. */
+/** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */
 class ScratchKeys extends ChangeFeed implements KeyGuard {
   readonly keys = new Map<string, ScratchKey>();
-  /** While loading, every key that is used becomes one of the request's. */
+  /** While loading, every key that is used is added to the request's keys. */
   loads: 'guests' | 'own' | null = 'guests';
 
   constructor(private readonly state: ShardState) {
@@ -75,13 +76,16 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 }
 
-/** Runs the requests of a part, or the single request, that `c.reader` is at. */
+/** Runs the part or the single request at `c.reader`'s position. */
 export interface NestedRunners {
   part(c: CommandContext): Pausable<boolean>;
   request(c: CommandContext): Pausable<void>;
 }
 
-/** Runs `withGuests` or `readWithGuests`, whose operands `c.reader` is at. The caller must have made a savepoint for a write. */
+/**
+ * Runs `withGuests` or `readWithGuests`, with `c.reader` positioned at the operands. For a write, the caller must have
+ * created a savepoint.
+ */
 export function* runWithGuests(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
   const { reader, out, isWrite } = c;
   const { hashSeed, limits, work } = state;
@@ -145,7 +149,7 @@ function shareOwnKey(c: CommandContext, inner: CommandContext): void {
   copyFound(c, inner, name, EventName.ofKind);
 }
 
-/** Both contexts have just looked up the key. */
+/** Both contexts must have just looked up the key. */
 function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, event: EventName): void {
   const { found } = from.state;
   const { draft } = to.state;

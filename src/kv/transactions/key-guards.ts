@@ -1,4 +1,4 @@
-/** What a request in a transaction across shards does before it uses a key: see `CommandContext.guard`. */
+/** The checks that a request in a cross-shard transaction runs before it uses a key. See `CommandContext.guard`. */
 import { copyBytes, PlacementHint } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { KvError, Refusal } from '../encoding/result.js';
@@ -9,12 +9,12 @@ import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from '../lock-table.
 /** A transaction may lock this many keys in one shard. */
 const LOCKS_MAX = 256 * 1024;
 const KEY_NAMES_MAX = 4;
-/** Taking a lock and releasing it. */
+/** The cost of acquiring and releasing a lock. */
 const LOCK_STEPS = 30;
 
 export const TOO_LARGE_ACROSS_SHARDS = new Refusal(KvError.tooLargeAcrossShards);
 
-/** Collects the locks that a part needs, and throws `LOCK_CONFLICT` if another transaction has one of them. */
+/** Collects the locks that a part needs, and throws `LOCK_CONFLICT` if another transaction holds any of them. */
 export class LockCollector implements KeyGuard {
   readonly locks: Set<number>;
   readonly keyNames: Uint8Array[];
@@ -23,7 +23,7 @@ export class LockCollector implements KeyGuard {
   constructor(
     protected readonly state: ShardState,
     private readonly isRead: boolean,
-    /** What the transaction has locked already. */
+    /** The transaction's earlier part, with the locks that it already holds. */
     private readonly earlier: PreparedPart | null,
   ) {
     this.locks = new Set(earlier?.locks);
@@ -50,7 +50,10 @@ export class LockCollector implements KeyGuard {
   }
 }
 
-/** For a read that takes no locks. It also notes when the first of its keys expires, since that makes no event. */
+/**
+ * The guard for a read that takes no locks. It also records when the first of the read's keys expires, since expiry
+ * creates no event.
+ */
 export class ReadCollector extends LockCollector {
   untilMs = Number.MAX_SAFE_INTEGER;
 
@@ -67,8 +70,8 @@ export class ReadCollector extends LockCollector {
 }
 
 /**
- * For the second run of a committed part. A key outside its locks belonged to another shard during the first run, so it must look
- * like that now, even if this shard has gained it since.
+ * The guard for the second run of a committed part. A key that the part's locks don't cover belonged to another shard
+ * during the first run. It must be treated the same way now, even if this shard has since taken it over.
  */
 export class CommittedKeys implements KeyGuard {
   private readonly locks: ReadonlySet<number>;

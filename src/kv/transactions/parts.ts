@@ -1,9 +1,9 @@
 /**
- * A shard's ops in a transaction across shards (docs/decisions/0116-transactions-across-shards.md).
- * encoding/transaction-encoding.ts has their bytes and results.
+ * The ops that a shard runs in a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). See
+ * encoding/transaction-encoding.ts for their encoding and results.
  *
- * Invariant: the second run of a part does what its first run did. Its keys are locked, it gets the same time and random numbers, and the
- * first run is refused if a limit affects it, since the second ignores limits.
+ * Invariant: a part's second run does exactly what its first run did. Its keys are locked, and it gets the same time
+ * and random numbers. The second run ignores limits, so the first run is rejected if any limit affects it.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -43,12 +43,15 @@ import { runWithGuests } from './guests.js';
 import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
 
-// These limits decide results, so they belong to the cluster version.
+// These limits affect command results, so changing them requires a new cluster version.
 const PART_BYTES_MAX = 64 * 1024 * 1024;
 const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
-/** The budget of a second run, in steps and in bytes. It is several times that of the first, whose cost is about the same. */
+/**
+ * The budget for a second run, in steps and in bytes. It is several times the first run's budget, although both runs
+ * cost about the same.
+ */
 const SECOND_RUN_BUDGET = 2 ** 30 - 1;
 
 const BUSY = new Refusal(KvError.shardBusy);
@@ -113,7 +116,7 @@ export class PartRunner {
     const key = transactionKeyOf(id);
     const earlier = this.earlierPart(key, flags);
     if (transactions.isCommitted(id)) throw malformed('a second decision');
-    // A `finish` that took the home's own locks has aborted the transaction.
+    // If a `finish` released the home shard's own locks, it has aborted the transaction.
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
     if (transactions.commits.size >= COMMITS_MAX) throw BUSY;
@@ -173,7 +176,8 @@ export class PartRunner {
     }
     const stamp = new ByteWriter(32 + 4 * keys.locks.size);
     stamp.u64(state.lastVersion);
-    // Keys that are due and not reaped yet hide the next one to expire. So a read of all keys is only as exact as the reaper.
+    // Expired keys that haven't been reaped yet hide the next expiry time. So a read of all keys is only as precise as
+    // the reaper.
     const dueMs = keys.isWholeShard ? state.databases.nextDueMs : Infinity;
     stamp.u64(Math.min(keys.untilMs, dueMs > state.timestampMs ? dueMs : Infinity));
     stamp.u8(keys.isWholeShard ? 1 : 0);
@@ -181,7 +185,10 @@ export class PartRunner {
     putBytes(out, stamp.view());
   }
 
-  /** The result is 1 if the read that gave the stamp would have had the same result at any time since, else 0. */
+  /**
+   * The result is 1 if the read that produced the stamp would have returned the same result at any time since, and 0
+   * otherwise.
+   */
   validate(): void {
     const { c, state } = this;
     const stamp = readStamp(c.reader);
@@ -198,7 +205,10 @@ export class PartRunner {
     return { timeMs: timestampMs, aheadOfWallMs: this.c.aheadOfWallMs, version: lastVersion };
   }
 
-  /** What the transaction has prepared here. A shard without slots is about to be retired, and takes part in no more. */
+  /**
+   * The part that the transaction has already prepared in this shard. A shard without slots is about to be retired, and
+   * joins no new transactions.
+   */
   private earlierPart(key: string, flags: number): PreparedPart | null {
     const earlier = this.state.transactions.prepared.get(key) ?? null;
     if (earlier === null && !this.state.ownsAnySlot) throw new WrongShardError();
@@ -206,7 +216,7 @@ export class PartRunner {
     return earlier;
   }
 
-  /** Applies a committed part. Its results are dropped: the client has those of the first run. */
+  /** Applies a committed part. Its results are discarded, because the client gets the results of the first run. */
   private *runAgain(prepared: PreparedPart): Pausable<void> {
     if (prepared.part.length === 0) return;
     const { c, state } = this;
@@ -227,7 +237,9 @@ export class PartRunner {
     out.length = mark;
   }
 
-  /** Runs the part that the reader is at as of `moment`. Whenever it pauses, the shard has its real time. */
+  /**
+   * Runs the part at the reader's position as of `moment`. The shard's real time is restored whenever the run pauses.
+   */
   private *runAt(moment: PartMoment, guard: KeyGuard, flags: number): Pausable<boolean> {
     const { c, state } = this;
     const { timestampMs } = state;
@@ -253,7 +265,10 @@ export class PartRunner {
     }
   }
 
-  /** Returns false if a request failed. Its result then replaces all from `mark` on, and the caller must roll back. */
+  /**
+   * Returns false if a request failed. That request's result then replaces all output from `mark` onward, and the
+   * caller must roll back.
+   */
   private *runPart(c: CommandContext, mark = c.out.length): Pausable<boolean> {
     const { out, state } = c;
     const requests = new ByteReader(c.reader.buffer, c.reader.position, c.reader.end);
@@ -268,7 +283,7 @@ export class PartRunner {
       if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
-      // The guests of a read are written too, but only to the scratch state.
+      // A read's guests are also written, but only to the scratch state.
       c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;
@@ -285,7 +300,7 @@ export class PartRunner {
     return true;
   }
 
-  /** Runs the request that the reader is at. It may write only if `c.isWrite` is set. */
+  /** Runs the request at the reader's position. It may write only if `c.isWrite` is set. */
   private *runRequest(c: CommandContext): Pausable<void> {
     const { reader, state } = c;
     const { buffer, position: start, end } = reader;
@@ -312,7 +327,7 @@ export class PartRunner {
   }
 }
 
-/** The keys of a read without locks, and the state that it saw. */
+/** The keys of a read that took no locks, and the state that the read saw. */
 export interface ReadStamp extends LockSet {
   readonly version: number;
   /** When the first of its keys expires. */

@@ -1,10 +1,10 @@
 /**
- * Transactions (docs/decisions/0040-transactions.md): compares the versions of the watched keys, and then runs all
- * commands, or none.
+ * Runs transactions (docs/decisions/0040-transactions.md). It compares the versions of the watched keys, and then runs
+ * either all commands or none.
  *
- * All keys are checked first. So a transaction with a key of another shard, or with bytes that can't be read, changes
- * nothing. A command that fails has its error in the result, and the others still run, as in Redis. A transaction that
- * exceeds its work budget is rolled back as a whole.
+ * All keys are checked first, so a transaction that is malformed or has a key from another shard changes nothing. As in
+ * Redis, a command that fails puts its error in the result, and the other commands still run. A transaction that
+ * exceeds its work budget is rolled back completely.
  */
 import { readU32, type ByteReader } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -30,7 +30,7 @@ import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/scrip
 import { ARGUMENT_STEPS, type Pausable, type RestOfWork } from '../work-budget.js';
 
 const ABSENT = 0;
-/** Reading the head of a nested command. */
+/** The cost of reading a nested command's header. */
 const CHECK_STEPS = 10;
 
 export function* runTransaction(
@@ -89,7 +89,7 @@ export function* runTransaction(
     const start = at + NESTED_LENGTH_BYTES;
     at = start + readU32(buffer, at);
     const resultAt = out.length;
-    // A read whose result has no room needn't run.
+    // Skip a read if there is no space left for its result.
     if (!isFull || isWriteOp(buffer[start] as number)) {
       reader.reset(buffer, start, at);
       const rest = runNested(c, at - start, out, runNext);
@@ -104,7 +104,10 @@ export function* runTransaction(
   }
 }
 
-/** Reads the watched key that stands for a writer, and returns its token; 0 if the next one is an ordinary key. */
+/**
+ * Reads the watched key that represents a writer, and returns its token. Returns 0 if the next watched key is an
+ * ordinary key.
+ */
 function readWriter(reader: ByteReader): number {
   if (reader.remaining === 0 || reader.buffer[reader.position] !== WRITER_DATABASE) return 0;
   reader.skip(1);
@@ -124,7 +127,7 @@ function hasWatchedVersion(c: CommandContext): boolean {
   return (exists ? state.found.version : ABSENT) === expected;
 }
 
-/** Checks the keys of the nested call whose operands the reader is at. */
+/** Checks a nested call's keys. The reader must be positioned at the call's operands. */
 function checkCall(c: CommandContext, op: number): void {
   if (!isCall(op)) throw malformed(`op ${op} in a transaction`);
   const command = readCall(c.reader, op, c.decodedArgs);
@@ -133,7 +136,7 @@ function checkCall(c: CommandContext, op: number): void {
     checkKeys(c, command, c.decodedArgs);
 }
 
-/** Whether the commands `bytes[from, end)`, which were checked, fit into the limits of their keys' prefixes. */
+/** Whether the already checked commands in `bytes[from, end)` fit within the limits of their keys' prefixes. */
 function* commandsFit(c: CommandContext, bytes: Uint8Array, from: number, end: number): Pausable<boolean> {
   const { reader, state, decodedArgs: args } = c;
   const plan = new PrefixPlan(state);
