@@ -219,8 +219,9 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
 }
 
 /**
- * `dropping` and `full`: nothing was done, and the command may be repeated. `broken`: this attempt can't succeed. `linked`: the shard
- * wasn't sealed, because the hand-over would separate linked keys.
+ * - `dropping`, `full`: nothing was done, and the command may be retried.
+ * - `broken`: this attempt can't succeed.
+ * - `linked`: the shard wasn't sealed, because the hand-over would separate linked keys.
  */
 export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
 

@@ -1,7 +1,7 @@
 /**
  * The `lfu` policy, which evicts the least frequently used items. It counts reads, including misses, so an evicted key
  * that is written again keeps its count. An item that hasn't been read since it was created scores one point lower,
- * because the first write is no evidence that it will be read.
+ * because the first write doesn't show that it will be read.
  *
  * The decay rate of the counts and the tie-breaking rule depend on the workload (`AdaptivePolicy`). With the long
  * window, ties are broken by evicting the youngest item. When a client loops over more keys than fit, this keeps some

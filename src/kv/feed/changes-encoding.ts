@@ -23,7 +23,10 @@ import { beginCommand, Op, putKey } from '../encoding/command-encoding.js';
 import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
-/** Where the read begins. `newest` and `oldest` stay between the hand-overs that the watch has passed and those that it hasn't. */
+/**
+ * Where the read starts. `newest` and `oldest` are limited to the range after the last hand-over that the watch has
+ * passed, and before the next hand-over.
+ */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 
 export const ChangesFlag = { withValues: 1, allDatabases: 2 } as const;

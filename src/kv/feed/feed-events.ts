@@ -51,8 +51,8 @@ export type EventName = (typeof EventName)[keyof typeof EventName];
 export const EVENT_CLASSES = 'glhszzt';
 
 /**
- * Whether this is the SDK's placeholder for a running loader (docs/decisions/0119-sdk-values.md). Its write gets the name `lease`,
- * so that a watch can hide it even after the value has been replaced.
+ * Whether this value is the SDK's placeholder for a running loader (docs/decisions/0119-sdk-values.md). Writing it
+ * creates an event named `lease`, so that a watch can hide the event even after the value has been replaced.
  */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
   return (

@@ -436,8 +436,8 @@ export class ShardState {
   }
 
   /**
-   * Stores `draft`, whose key is that of the last `find`, under a new version. Throws `PREFIX_FULL` before it changes
-   * anything; `ShardRules.beforePut` explains `moved`.
+   * Stores `draft` under a new version. Its key must be the key of the last `find`. Throws `PREFIX_FULL` before it
+   * changes anything. For `moved`, see `ShardRules.beforePut`.
    */
   putDraft(moved: StoredItem | null = null, name: EventName = EventName.ofKind): void {
     const { draft, evictor, table } = this;

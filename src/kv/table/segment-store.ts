@@ -615,7 +615,10 @@ export class Segment implements SlotHolder {
   keyLength = -1;
   valueLength = -1;
   baseVersion = 0;
-  /** While a frozen view pins the segment: offset of each deleted item, followed by the number of freezes before its deletion. */
+  /**
+   * While a frozen view pins the segment, this holds each deleted item's offset, followed by the number of freezes
+   * before its deletion.
+   */
   deletions: number[] | null = null;
   /** Bytes of dead items that a frozen view needs. Valid only if `pinRound` matches the store's. */
   pinnedBytes = 0;

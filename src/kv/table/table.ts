@@ -126,7 +126,7 @@ export interface Table {
   /** A view of the current items, in no particular order, that stays valid while the table changes. Cheap to create. */
   freeze(): FrozenItems;
 
-  /** At most `countMax` items with an expiry at or before `nowMs`. Its work is bounded, so it may return fewer than there are. */
+  /** Returns up to `countMax` items that expire at or before `nowMs`. The work is bounded, so some may be left out. */
   due(nowMs: number, countMax: number): ItemRef[];
   /**
    * Returns some expired items, resuming where the last call stopped. Unlike `due`, it moves past items that the caller
