@@ -13,10 +13,10 @@ export function formatValue(root: unknown): string {
   const format = (value: unknown): string => {
     remaining--;
     if (typeof value === 'string') return formatString(value);
-    if (typeof value === 'bigint') return `${value}n`;
+    if (typeof value === 'bigint') return charge(`${value}n`);
     if (typeof value !== 'object' || value === null) return String(value);
     if (value instanceof Date) return `Date(${value.toJSON() ?? 'invalid'})`;
-    if (value instanceof RegExp || value instanceof URL) return String(value);
+    if (value instanceof RegExp || value instanceof URL) return charge(String(value));
     if (value instanceof ArrayBuffer) return formatBytes('ArrayBuffer', new Uint8Array(value));
     if (value instanceof Uint8Array) return formatBytes('Uint8Array', value);
     if (parents.includes(value)) return '[Circular]';
@@ -47,10 +47,12 @@ export function formatValue(root: unknown): string {
     return lines.length === 0 ? open + close : `${open}\n${lines.join(',\n')}\n${indent.slice(2)}${close}`;
   };
 
-  const formatString = (text: string): string => {
-    // A long string counts as several values.
+  const formatString = (text: string): string => JSON.stringify(charge(text));
+
+  /** Long text counts as several values. */
+  const charge = (text: string): string => {
     remaining -= Math.floor(text.length / 100);
-    return JSON.stringify(text);
+    return text;
   };
 
   return format(root);

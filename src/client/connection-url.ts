@@ -28,7 +28,8 @@ export function optionsOfUrl(url: string, options: Omit<ConnectOptions, 'endpoin
   if (!hasTls && Object.keys(files).length > 0) throw invalidUrl('ca, cert and key require quorates://');
   if (hasTls && options.tls === false) throw invalidUrl("quorates:// can't be combined with tls: false");
   // An undefined option, such as an unset environment variable, must not remove what the URL specifies.
-  const overrides = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+  const defined = (object: object): object =>
+    Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined));
   return {
     endpoints: authority
       .slice(at + 1)
@@ -39,8 +40,8 @@ export function optionsOfUrl(url: string, options: Omit<ConnectOptions, 'endpoin
     ...(token !== undefined && { token }),
     ...(name !== undefined && { name }),
     ...(deadline !== undefined && { deadline: readDeadline(deadline) }),
-    ...overrides,
-    ...(hasTls && { tls: { ...files, ...(typeof options.tls === 'object' && options.tls) } }),
+    ...defined(options),
+    ...(hasTls && { tls: { ...files, ...(typeof options.tls === 'object' && defined(options.tls ?? {})) } }),
   };
 }
 

@@ -66,7 +66,7 @@ export function encodeInForm(
   }
   if (form !== undefined) {
     if (!isBytes(value)) throw invalidArgument(name, value, `a Uint8Array, because as is '${form}'`);
-    return coded('bytes', value, true);
+    return coded('bytes', new Uint8Array(value), true);
   }
   try {
     return encodeByType(formats, value);

@@ -22,8 +22,19 @@ export const msgpackFormat: ValueFormat = {
 
 export function structuredFormat(base64: Base64): ValueFormat {
   // Store only the bytes inside a view. The library would store the whole underlying buffer, which may hold other data.
-  const reducers = { Bytes: (value: unknown) => isBytes(value) && [base64.encode(value)] };
-  const revivers = { Bytes: ([text]: [string]) => base64.decode(text) };
+  const reducers = {
+    Bytes: (value: unknown) => isBytes(value) && [base64.encode(value)],
+    View: (value: unknown) =>
+      ArrayBuffer.isView(value) && value.byteLength < value.buffer.byteLength && [copyView(value)],
+  };
+  const revivers = {
+    Bytes([text]: [unknown]) {
+      // Stored values are untrusted, and an object such as `{ length: 1e9 }` would be decoded as that many bytes.
+      if (typeof text !== 'string') throw new TypeError('bytes must be encoded as a string');
+      return base64.decode(text);
+    },
+    View: ([view]: [unknown]) => view,
+  };
   return {
     encode(value) {
       try {
@@ -36,6 +47,13 @@ export function structuredFormat(base64: Base64): ValueFormat {
     },
     decode: (bytes) => parse(decoder.decode(bytes), revivers) as unknown,
   };
+}
+
+/** Returns a view of the same type whose buffer has only the view's bytes. */
+function copyView(view: ArrayBufferView): ArrayBufferView {
+  const { buffer, byteOffset, byteLength } = view;
+  const View = view.constructor as new (buffer: ArrayBufferLike) => ArrayBufferView;
+  return new View(buffer.slice(byteOffset, byteOffset + byteLength));
 }
 
 /** UTF-8 can't represent a lone surrogate, but a JSON escape can. */

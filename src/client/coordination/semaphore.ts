@@ -11,15 +11,18 @@ import {
   readInteger,
   type Duration,
 } from '../arguments.js';
-import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
+import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { encodeKey, hashTagOf } from '../keys-and-values.js';
 import { ttlCall } from '../keys/operations.js';
 import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock } from './lock.js';
 
-/** A waiting caller reads every permit's key on each attempt. */
+/** A search for a free permit reads every permit's key. */
 const PERMITS_MAX = 1024;
+
+/** Each client's searches in flight, by semaphore. Waiting callers share one, because a search each would overload the client. */
+const searchesByClient = new WeakMap<ClientDeps, Map<string, Promise<Uint8Array[]>>>();
 
 export interface SemaphoreOptions {
   /** The maximum number of holders, from 1 to 1,024. Use the same number in every process: the highest one applies. */
@@ -50,13 +53,27 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   const ttlMs = readLeaseTtl('ttl', options.ttl);
   const keys = Array.from({ length: permits }, (_, index) => permitKeyOf(name, index));
 
+  async function findFree(call: CallOptions): Promise<Uint8Array[]> {
+    const ttls = await Promise.all(keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))));
+    return keys.filter((_, index) => ttls[index] === null);
+  }
+
+  /** All callers get the same array, and remove the keys that they try. */
+  function findFreeTogether(call: CallOptions): Promise<Uint8Array[]> {
+    const ownDeadline = sharedDeadline(deps, call);
+    const searches = searchesByClient.get(deps) ?? new Map<string, Promise<Uint8Array[]>>();
+    searchesByClient.set(deps, searches);
+    const id = `${permits} ${name}`;
+    const search = searches.get(id) ?? findFree({}).finally(() => searches.delete(id));
+    searches.set(id, search);
+    return beforeDeadline(deps, ownDeadline, 'a permit', search);
+  }
+
   async function take(polling: Polling, given: CallOptions | undefined): Promise<Lock | undefined> {
     const call = sharedDeadlineIfGiven(deps, given);
     do {
-      const ttls = await Promise.all(
-        keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))),
-      );
-      const free = keys.filter((_, index) => ttls[index] === null);
+      // A caller that doesn't wait needs a fresh result.
+      const free = await (polling.waitMs === 0 ? findFree(call) : findFreeTogether(call));
       // Random order, so that concurrent callers rarely compete for the same permit.
       while (free.length > 0) {
         const [key] = free.splice(deps.entropy.u32() % free.length, 1);

@@ -183,8 +183,14 @@ class CachedNamespace<T> implements Namespace<T> {
     const policy = this.policyOf(options, UPDATE_OPTIONS);
     const { codec, schema } = this.settings;
     const hasEnvelope = policy.tags.length > 0 || policy.revalidateMs > 0 || policy.ifErrorMs > 0;
-    if (!hasEnvelope && schema === null && (codec === 'structured' || codec === 'json'))
-      return this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
+    if (!hasEnvelope && schema === null && (codec === 'structured' || codec === 'json')) {
+      try {
+        return await this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
+      } catch (error) {
+        // The stored value may have an envelope: a cached miss, a lease, or a number with tags.
+        if (!(error instanceof QuorateError) || error.code !== 'NOT_A_NUMBER') throw error;
+      }
+    }
     const add = (value: unknown): T => sumOf(value === undefined ? 0 : value, delta) as T;
     return (await this.modify(readKey(key), add, options, true)) as number | bigint;
   }

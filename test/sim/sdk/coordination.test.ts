@@ -188,6 +188,14 @@ describe('a semaphore', () => {
     }),
   );
 
+  test(
+    "doesn't overload the client when many callers wait for many permits",
+    playing(async (cache, world) => {
+      const run = () => cache.semaphore('jobs', { permits: 256 }).withPermit(() => world.sleep(50));
+      await Promise.all(Array.from({ length: 500 }, run));
+    }),
+  );
+
   test.for(['crashes', 'is cut off'])('frees the permit of a holder that %s', (fault) =>
     playing(async (cache, world) => {
       const options = { permits: 2, ttl: '2s' } as const;

@@ -24,6 +24,47 @@ async function eventsOf(watch: Watch): Promise<unknown[][]> {
 }
 
 describe('a value', () => {
+  test(
+    'has only the bytes that its view had at the time of the call',
+    playing(async (cache) => {
+      const bytes = new TextEncoder().encode('1234SECRET!!');
+      await cache.set('views', [new Uint16Array(bytes.buffer, 2, 1), new DataView(bytes.buffer, 0, 4)]);
+      const views = (await cache.get('views')) as ArrayBufferView[];
+      expect(
+        views.map((view) => [view.constructor, new TextDecoder().decode(view.buffer as ArrayBuffer)]),
+      ).toEqual([
+        [Uint16Array, '34'],
+        [DataView, '1234'],
+      ]);
+      const written = cache.set('bytes', bytes, { as: 'bytes' });
+      bytes.fill(0);
+      await written;
+      expect(await cache.get('bytes')).toBe('1234SECRET!!');
+    }),
+  );
+
+  test(
+    'is rejected if its stored bytes would allocate memory without bounds',
+    playing(async (cache) => {
+      const payload = new TextEncoder().encode('[["Bytes",1],[2],{"length":3},1000]');
+      // Reuse the envelope of a value whose payload has the same length.
+      await cache.set('k', ['x'.repeat(payload.length - '[[1],""]'.length)]);
+      const stored = (await cache.get('k', { as: 'raw' })) as Uint8Array;
+      stored.set(payload, stored.length - payload.length);
+      await cache.set('k', stored, { as: 'raw' });
+      await expect(cache.get('k')).rejects.toThrow('bytes must be encoded as a string');
+    }),
+  );
+
+  test(
+    'can be incremented in a namespace although it was written with tags',
+    playing(async (cache) => {
+      const rows = cache.namespace('rows');
+      await rows.set('n', 1, { tags: ['t'] });
+      expect(await rows.increment('n')).toBe(2);
+    }),
+  );
+
   test.for([{}, { tags: ['t'], ttl: '1h', staleIfError: '1h', compressOver: 0 }] as const)(
     'reads back as written through the client, a namespace with %j and a transaction',
     (options) =>

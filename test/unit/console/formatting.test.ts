@@ -74,6 +74,8 @@ it('formats cyclic values, and bounds the output for shared references', () => {
   let shared: unknown = 'x';
   for (let i = 0; i < 60; i++) shared = [shared, shared];
   expect(formatValue(shared).length).toBeLessThan(3_000_000);
+  for (const long of [10n ** 1000n, new RegExp('a'.repeat(1000))])
+    expect(formatValue(Array.from({ length: 10_000 }, () => long)).length).toBeLessThan(3_000_000);
 });
 
 it('shows every numeric setting with its exact value and a unit', () => {
