@@ -71,35 +71,35 @@ export class PrefixRules {
     this.onMap(deps.view.state);
     const { metrics } = deps;
     this.refused = metrics.counter('rule_refused_total', 'Writes rejected because their prefix was full');
-    const gauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
+    const ruleGauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
       metrics.gauge(name, help, () =>
         (this.scraped ??= this.reports()).map((report) => ({
           labels: { rule: report.pattern },
           value: of(report),
         })),
       );
-    gauge(
+    ruleGauge(
       'rule_used_bytes',
       "Memory used by a rule's keys in the shards led by this node",
       (r) => r.usedBytes,
     );
-    gauge('rule_keys', "Number of a rule's keys in the shards led by this node", (r) => r.keys);
-    gauge(
+    ruleGauge('rule_keys', "Number of a rule's keys in the shards led by this node", (r) => r.keys);
+    ruleGauge(
       'rule_limit_bytes',
       "A rule's cluster-wide memory limit (0 means no limit)",
       (r) => r.maxMemoryBytes ?? 0,
     );
-    gauge(
+    ruleGauge(
       'rule_disk_bytes',
       "Disk space used by a rule's cold keys in the shards led by this node",
       (r) => r.diskBytes,
     );
-    gauge(
+    ruleGauge(
       'rule_disk_limit_bytes',
       "A rule's cluster-wide disk limit (0 means that the rule has no cold tier)",
       (r) => r.maxDiskBytes ?? 0,
     );
-    gauge(
+    ruleGauge(
       'rule_full_shards',
       'Shards led by this node in which a rule rejected a write in the last minute',
       (r) => r.fullShards,
