@@ -1,4 +1,6 @@
-/** `npm run chaos`: a real cluster is hurt in every way that this harness knows (run.ts), judged, and reported on. */
+/**
+ * `npm run chaos` injects every supported fault into a real cluster (run.ts), checks the results, and writes a report.
+ */
 import { HELP, readCommandLine, UsageError, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { hasPassed } from './report/report.js';

@@ -1,7 +1,7 @@
 /**
- * `npm run chaos:nightly`: three long runs with every kind of fault, each with a report of its own. The first has a cold
- * tier, the second TLS and users. In the last the change feeds are read, too, for which nodes run an edited build. Passed only when each run passed and no
- * kind of fault was too rare to say anything.
+ * `npm run chaos:nightly` performs three long runs with every kind of fault, each with its own report. The first uses a
+ * cold tier, and the second uses TLS and users. The third also reads the change feeds, which requires an edited build.
+ * The command passes only if every run passes and every kind of fault occurred often enough to be meaningful.
  */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -12,7 +12,7 @@ import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { hasPassed, type Report } from './report/report.js';
 
-/** The arguments by which the runs differ. */
+/** The extra arguments for each run. */
 const RUNS = [['--tier'], ['--secure'], ['--workload', WORKLOADS.join(',')]];
 const TIMES_MIN = 20;
 

@@ -1,4 +1,4 @@
-/** The command line of `npm run chaos`, both ways: read, and written as the line that repeats a run. */
+/** Parses the command line of `npm run chaos`, and formats the command that repeats a run. */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
@@ -23,11 +23,11 @@ export const HELP = `npm run chaos -- [options]
   --help
 Exit code 0 only if every check held.`;
 
-/** A run without faults: what the machine can do, to compare with. */
+/** Selects a run without faults, as a baseline for the machine. */
 export const NONE = 'none';
 const USUAL_WORKLOADS = WORKLOADS.filter((name) => name !== 'feed');
 
-/** Wrong options; the message says which, and what there is. */
+/** Invalid options. The message names the option and lists the valid choices. */
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
@@ -37,7 +37,7 @@ export interface CommandLine {
   readonly folder: string;
 }
 
-/** null: help is asked for. */
+/** Returns null if help was requested. */
 export function readCommandLine(args: readonly string[], drawSeed: () => number): CommandLine | null {
   const { values } = parse(args);
   if (values.help) return null;

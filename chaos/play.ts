@@ -1,4 +1,4 @@
-/** One chaos run from its command line to the report in its folder. */
+/** Drives one chaos run, from its command line to the report in its output directory. */
 import { Sandbox } from './processes/process-cluster.js';
 import type { Evidence } from './evidence.js';
 import { repeatLine, type CommandLine } from './options.js';
@@ -12,10 +12,10 @@ import { judge } from './verdict/judge.js';
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const INTERRUPTED = 130;
 
-/** Who runs the harness; by default `npm run chaos` in the repository. */
+/** The program that runs the harness. Defaults to `npm run chaos` in the repository. */
 export interface Caller {
   readonly program?: string;
-  /** How the line begins that repeats the run. */
+  /** The start of the command that repeats the run. */
   readonly command?: string;
   readonly print?: (line: string) => void;
 }
@@ -30,12 +30,12 @@ export function publish(folder: string, run: Evidence, report: Report, print: (l
   for (const line of [...summaryOf(report), `report: ${folder}`]) print(line);
 }
 
-/** Prints the summary; what goes on meanwhile goes to standard error. */
+/** Prints the summary. Progress goes to standard error. */
 export async function play({ options, folder }: CommandLine, caller: Caller = {}): Promise<Report> {
   const { program, command, print = (line: string): void => void process.stdout.write(`${line}\n`) } = caller;
   print(`seed: ${options.seed}`);
   const sandbox = new Sandbox(program);
-  // Paused nodes would not end by a Ctrl-C, and data would stay in the temporary folder.
+  // Without this, Ctrl-C would leave paused nodes alive and data in the temporary directory.
   const interrupt = (): void => {
     note('interrupted: nodes end, there is no report');
     void sandbox.close().finally(() => process.exit(INTERRUPTED));

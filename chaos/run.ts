@@ -1,6 +1,6 @@
 /**
- * One chaos run: a real cluster, clients that record all that they are told, faults; then everything is healed, read once
- * more, stopped in order, and judged (chaos/verdict/judge.ts).
+ * One chaos run. It starts a real cluster, runs clients that record every reply, and injects faults. It then heals all
+ * faults, reads everything once more, shuts down gracefully, and checks the results (chaos/verdict/judge.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -46,32 +46,37 @@ import { TIER_RULE } from './verdict/check-tier.js';
 import { readDisk } from './verdict/read-disks.js';
 import { socketsOf, Watch } from './watch.js';
 
-/** Many, since each waits for whatever shard is away, and slow ones: else the rest would keep the processors busy. */
+/**
+ * There are many clients, because each blocks on an unavailable shard. They are slow, so that the unblocked clients
+ * don't saturate the CPUs.
+ */
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
-/** Each begins at another node. They have breakers, as clients do by default. */
+/** Each reader starts at a different node. They use circuit breakers, as clients do by default. */
 const NEAR_READERS = 2;
-/** After the healing, nobody may believe for longer what is no longer true. */
+/** How long a node may keep outdated state after all faults are healed. */
 const ZOMBIE_MS = 10_000;
 /** Twice the time in which the locks of a dead driver must be resolved. */
 const LOCKS_MS = 10_000;
-/** A merged shard answers for writes in doubt until it is retired. That is longer than any fault keeps a client away. */
+/**
+ * A merged shard resolves in-doubt writes until it is retired. This delay is longer than any fault can block a client.
+ */
 const RETIRE_AFTER_MS = 40_000;
 /** Once the clients are done, nothing is in doubt. */
 const RETIRE_SOON_MS = 1_000;
-/** Between two faults, at most. */
+/** The maximum time between two faults. */
 const FAULT_MS_MAX = 3_000;
 const OVERTIME_MS_MAX = 120_000;
 export const OPERATIONS_MAX = 5_000_000;
-/** A cluster that began no plan for so long has come to rest: what was moved away is gone, too. */
+/** A cluster that hasn't started a plan for this long has settled, and has also deleted the data that it moved away. */
 const REST_MS = 10_000;
 const REST_MS_MAX = 180_000;
-/** A build that is broken on purpose may never get there, and needn't. */
+/** A build with a planted bug may never settle, and doesn't need to. */
 const BROKEN_REST_MS_MAX = 30_000;
-/** For each look at a cluster after it was healed, and at one that could not be. */
+/** The timeouts for each inspection of a healed cluster, and of a cluster that couldn't be healed. */
 const LOOK_MS = 240_000;
 const HOPELESS_MS = 15_000;
-/** For restoring all backups of a run. */
+/** The timeout for restoring all of a run's backups. */
 const RESTORES_MS = 1_800_000;
 
 export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise<Evidence> {
@@ -93,7 +98,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const { shards } = await clusterOf(cluster);
   const ranges = rangesOf(shards, hasHandOvers);
   const socketsBefore = cluster.pids().map(socketsOf);
-  // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
+  // Without circuit breakers every call is really attempted, so failures reflect the cluster and not the client.
   const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
   const [watched, nearReaders] = await Promise.all([
     beginWatch(sdk),
@@ -166,7 +171,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   await watching;
   await backingUp;
 
-  // What did not come back is not waited for again and again.
+  // If healing failed, don't wait the full timeout at every step.
   const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
   const look = <T>(what: string, work: Promise<T>): Promise<T | null> => attempts.run(what, work, lookMs);
   const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
@@ -223,7 +228,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   };
 }
 
-/** On a busy machine nodes may be ready, and yet not answer in time. */
+/** On a busy machine, nodes may be ready but still not respond in time. */
 async function connected(options: ConnectOptions): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
   const isThere = async (): Promise<boolean> => {
@@ -282,7 +287,9 @@ async function retireMergedShards(cluster: ChaosCluster): Promise<void> {
   await until(isDone, 'every shard without slots is retired');
 }
 
-/** All together: stopped one after the other, the node with the last quorum would wait for the others. */
+/**
+ * Stops all nodes at once. If they were stopped one by one, the node holding the last quorum would wait for the others.
+ */
 async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): Promise<DiskContents[]> {
   await Promise.all(cluster.dataFolders().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));
   const disks: DiskContents[] = [];
@@ -293,7 +300,7 @@ async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): P
   return disks;
 }
 
-/** As it is then; or when the time for it is over, and a plan still open. */
+/** Returns the cluster's state once it has settled, or at the timeout if a plan is still in progress. */
 async function atRest(
   cluster: ChaosCluster,
   nowMs: () => number,

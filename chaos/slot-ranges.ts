@@ -12,7 +12,7 @@ export function slotOf(key: string): number {
   return slotOfKey(Buffer.from(key));
 }
 
-/** Leaves out the meta group, and shards that have no slots yet or any more. */
+/** Omits the meta group and shards that currently have no slots. */
 export function shardsWithSlots<T extends ShardSlots>(shards: readonly T[]): T[] {
   return shards.filter((shard) => shard.id > 0 && hasSlots(shard));
 }
@@ -33,7 +33,7 @@ export function rangesOf(shards: readonly ShardSlots[], maySplit: boolean): Slot
   });
 }
 
-/** For each range, a hash tag whose keys are in it. */
+/** Returns a hash tag for each range, whose keys hash into that range. */
 export function tagsOf(ranges: readonly SlotRange[]): string[] {
   return ranges.map((range) => {
     for (let i = 0; ; i++) if (hasSlot(range, slotOf(`{${i}}`))) return `{${i}}`;

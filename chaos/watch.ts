@@ -1,7 +1,7 @@
 /**
- * Looks at the cluster once a second while it is hurt: who leads each shard and which plans are under way, as its
- * coordinator tells, and what the server processes take. Asks all nodes at once and takes the first answer, since any of
- * them may stand still.
+ * Samples the cluster once a second during a run: each shard's leader and the plans in progress, as reported by the
+ * coordinator, and the servers' resource usage. It queries all nodes at once and uses the first response, because any
+ * node may be paused.
  */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,20 +11,20 @@ import type { ClusterResponse } from '../src/ports/index.js';
 import type { Usage } from './verdict/check-resources.js';
 
 const EVERY_MS = 1_000;
-/** A late answer is better than none: the next look comes later then. */
+/** A late response is better than none, although it delays the next sample. */
 const ANSWER_MS_MAX = 2_000;
 const KIB = 1024;
 
 export interface Look {
   readonly atMs: number;
-  /** null: nobody who coordinates could be asked. */
+  /** Null if no coordinator was reachable. */
   readonly cluster: Pick<ClusterResponse, 'coordinator' | 'shards' | 'plans'> | null;
 }
 
 export interface Watched {
-  /** gRPC addresses by place, the first one first: as nodes are replaced, they change. */
+  /** The gRPC addresses in position order. They change when nodes are replaced. */
   readonly addresses: () => readonly string[];
-  /** By place; 0: it does not run. */
+  /** The pids in position order, or 0 for a node that isn't running. */
   readonly pids: () => readonly number[];
   readonly nowMs: () => number;
 }
@@ -32,7 +32,7 @@ export interface Watched {
 export class Watch {
   readonly looks: Look[] = [];
   readonly usage: Usage[] = [];
-  /** Of every node id that was seen its place, from 1 on: what faults, colours and logs go by. */
+  /** Maps every node id that was seen to its 1-based position, which identifies the node in faults, colors and logs. */
   readonly places = new Map<number, number>();
   private isOver = false;
 
@@ -60,7 +60,7 @@ export class Watch {
     }
   }
 
-  /** The last answer; null before the first one. */
+  /** The latest response, or null before the first one. */
   get latest(): Look['cluster'] {
     return this.looks.filter(({ cluster }) => cluster !== null).at(-1)?.cluster ?? null;
   }
@@ -81,7 +81,7 @@ export class Watch {
   }
 }
 
-/** null: the process has ended. */
+/** Returns null if the process has exited. */
 function usageOf(pid: number): Pick<Usage, 'residentBytes' | 'handles'> | null {
   if (pid === 0) return null;
   try {
@@ -97,14 +97,14 @@ function usageOf(pid: number): Pick<Usage, 'residentBytes' | 'handles'> | null {
   }
 }
 
-/** Open sockets of a process, those that it listens on included. */
+/** Counts a process's open sockets, including listening sockets. */
 export function socketsOf(pid: number): number {
   if (pid === 0) return 0;
   return readdirSync(`/proc/${pid}/fd`).filter((fd) => {
     try {
       return readlinkSync(`/proc/${pid}/fd/${fd}`).startsWith('socket:');
     } catch (error) {
-      if (isGone(error)) return false; // closed since the folder was read
+      if (isGone(error)) return false; // closed since the directory was read
       throw error;
     }
   }).length;

@@ -295,7 +295,7 @@ export class ChaosCluster {
     return this.ask('cluster', { forwarded: false });
   }
 
-  /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if nothing came of it. */
+  /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if no move started. */
   async moveAnything(prng: Prng): Promise<boolean> {
     const cluster = await this.look();
     if (cluster === null) return false;

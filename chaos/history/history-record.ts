@@ -1,11 +1,13 @@
 /**
- * The history of what clients asked and were told: the one form for the simulator, integration and chaos runs.
+ * The history of client requests and replies. The simulator, integration tests and chaos runs all use this format.
  *
- * One operation is one line of JSON (docs/internals/testing.md explains each field). Invariants kept here:
- * - `fail` is only for what was certainly never appended; such an operation never takes effect.
- * - `unknown` has `return_ns: null`: it may take effect at any time after its call, or never.
- * - a client number has at most one operation open, and is not used again after an `unknown`.
- * Times are nanoseconds since the start of the harness, so that they stay exact in a JSON number.
+ * Each operation is one line of JSON (docs/internals/testing.md explains each field). This file maintains these
+ * invariants:
+ * - `fail` is only used if the operation was definitely never appended to the log, so it never takes effect.
+ * - An `unknown` operation has `return_ns: null`. It may take effect at any time after its call, or never.
+ * - A client number has at most one operation in flight, and isn't reused after an `unknown`.
+ *
+ * Times are nanoseconds since the harness started, so that a JSON number can represent them exactly.
  */
 import { assert } from '../../src/base/index.js';
 
@@ -23,47 +25,52 @@ export type HistoryOp =
   | 'persist';
 export type HistoryStatus = 'ok' | 'fail' | 'unknown';
 
-/** Values are strings, counts are numbers, absent is null. */
+/** Values are strings, counts are numbers, and null means that the key doesn't exist. */
 export type HistoryValue = string | number | null;
 
 export interface HistoryLine {
-  /** A `cad` of the cluster itself (evictions.ts). */
+  /** Marks a `cad` that the cluster itself performed (evictions.ts). */
   readonly eviction?: true | undefined;
   readonly client: number;
   readonly op: HistoryOp;
   readonly key: string;
-  /** What is written; for `incr` the amount; null for the others. */
+  /** The value to write, or the increment for `incr`. Null for other operations. */
   readonly value: HistoryValue;
-  /** For `cas` by value: what must be there. */
+  /** The expected value of a `cas` by value. */
   readonly expected: HistoryValue;
   /**
-   * `get`: the value or null. `put`: null. `incr`: the new number. `persist`: 1 for done, 0 for a key without a time to
-   * live, null for none. The others: 1 or 0 for done or not.
+   * `get` returns the value or null, `put` returns null, and `incr` returns the new number. `persist` returns 1 on
+   * success, 0 if the key has no TTL, and null if the key doesn't exist. Other operations return 1 if they were applied
+   * and 0 if not.
    */
   readonly output: HistoryValue;
   readonly status: HistoryStatus;
   readonly call_ns: number;
   readonly return_ns: number | null;
-  // Left out of JSON when undefined. The recorder sets all of them: the checker's steps, hundreds of thousands a run, then
-  // see lines of one shape.
-  /** On `touch`, and on what writes a value that expires. */
+  // These fields are omitted from the JSON when undefined. The recorder always sets all of them, so that the checker's
+  // hundreds of thousands of steps per run see objects of a single shape.
+  /** Set for `touch`, and for writes with a TTL. */
   readonly ttl_ms?: number | undefined;
-  /** For `cas` and `cad` by version: the one that the key must have, 0 for absent. */
+  /** The expected version of a `cas` or `cad` by version. 0 means that the key must not exist. */
   readonly expected_version?: number | undefined;
-  /** The key's version after the operation, as the answer told it; 0: absent. */
+  /** The key's version after the operation, as reported in the reply. 0 means that the key doesn't exist. */
   readonly version?: number | undefined;
-  /** On a `get` that may be stale: it may have taken effect so much before its call. */
+  /** For a stale `get`, how long before its call it may have taken effect. */
   readonly stale_ms?: number | undefined;
 }
 
 /**
- * What is promised of the order of a connection's operations on a key: each takes effect behind all those before it
- * (`all`), or behind the writes before it (`writes`: the SDK sends reads again when it likes), or whenever it likes
- * between call and return (`none`: reads that any replica may answer).
+ * The ordering guarantee for a connection's operations on one key:
+ * - `all`: the operation takes effect after all earlier operations.
+ * - `writes`: it takes effect after earlier writes. The SDK may resend reads at any time.
+ * - `none`: it takes effect at any time between its call and return. This applies to reads that any replica may serve.
  */
 export type OrderPromise = 'all' | 'writes' | 'none';
 
-/** An operation in the making. `connection` and `position` (order of sending on it) are for the order check alone. */
+/**
+ * An operation in flight. `connection` and `position` (the send order on that connection) are only used by the order
+ * check.
+ */
 export interface OpenOperation {
   readonly isEviction?: true;
   readonly client: number;
@@ -75,7 +82,7 @@ export interface OpenOperation {
   readonly callNs: number;
   readonly connection: number;
   readonly position: number;
-  /** `all` when left out. */
+  /** Defaults to `all`. */
   readonly order?: OrderPromise;
   readonly expectedVersion?: number | undefined;
   readonly staleMs?: number | undefined;
@@ -114,7 +121,7 @@ export class History {
     this.open.add(operation.client);
   }
 
-  /** `version`: what the answer told of it, for those that tell one. */
+  /** `version` is the version in the reply, if the reply has one. */
   end(
     operation: OpenOperation,
     status: HistoryStatus,
@@ -157,7 +164,7 @@ export function toHistoryLine(operation: RecordedOperation, callNs = operation.a
   };
 }
 
-/** JSON lines, one operation each, with a line break after the last one too. */
+/** Encodes one operation per JSON line, with a trailing newline. */
 export function encodeHistory(lines: readonly HistoryLine[]): string {
   return lines.map((line) => JSON.stringify(line) + '\n').join('');
 }
@@ -175,7 +182,7 @@ const OPS: readonly string[] = [
   'persist',
 ] satisfies readonly HistoryOp[];
 
-/** Reads what `encodeHistory` wrote; throws with the line's number on anything else. */
+/** Parses the output of `encodeHistory`. Throws an error with the line number on invalid input. */
 export function decodeHistory(text: string): HistoryLine[] {
   const lines: HistoryLine[] = [];
   text.split('\n').forEach((row, i) => {

@@ -1,34 +1,37 @@
 /**
- * Where a search may stand: the key's state, which of the open operations are not placed yet, and what was used of the
- * unknown ones. One configuration covers another when everything that can still be explained from the other can be
- * explained from it; a frontier keeps only those that no other one covers.
+ * A configuration is a point in the search: the key's state, the pending operations that aren't placed yet, and the
+ * unknown operations that were used. Configuration A covers B if every continuation that can be explained from B can
+ * also be explained from A. A frontier keeps only the configurations that no other configuration covers.
  */
 import type { KeyState } from './check-key-model.js';
 import { usesNoMore, type Used } from './linearization-unknowns.js';
 
 export interface Configuration {
   readonly state: KeyState;
-  /** Certain operations that were called and are not placed, by number. */
+  /** The indexes of operations with a known outcome that were called but aren't placed yet. */
   readonly open: readonly number[];
   readonly used: Used;
-  /** The unknown operation (its kind) that led here from `from`, and that no other one has needed yet. */
+  /** The kind of unknown operation that led here from `from`, as long as no other operation has needed it. */
   readonly via: { readonly from: Configuration; readonly kind: number } | null;
-  /** Another one that was found later covers it. */
+  /** Whether a configuration that was found later covers this one. */
   isCovered: boolean;
 }
 
-/** Times up to `nowNs` have become alike before (`canonical`). */
+/** `canonical` has already normalized all times up to `nowNs`. */
 export function coversState(a: KeyState, b: KeyState, nowNs: number): boolean {
   if (a.floor > b.floor) return false;
-  // What may go can go.
+  // A value that may already have expired covers a missing key.
   if (b.value === null) return a.value === null || a.earliestNs <= nowNs;
   if (a.value !== b.value || a.earliestNs > b.earliestNs || a.latestNs < b.latestNs) return false;
-  // Only what ends can be persisted.
+  // Only a value with a TTL can be persisted.
   if ((a.earliestNs === Infinity) !== (b.earliestNs === Infinity)) return false;
   return a.version === b.version || (a.version === null && a.floor < (b.version as number));
 }
 
-/** Configurations with one list of open operations: by value, since next to all that cover each other have the same one. */
+/**
+ * Configurations with the same pending operations, grouped by value. Those that cover each other nearly always have the
+ * same value.
+ */
 type ByValue = Map<string | null, Configuration[]>;
 
 export class Frontier {
@@ -36,13 +39,13 @@ export class Frontier {
 
   constructor(private readonly nowNs: number) {}
 
-  /** false when another one covers it. */
+  /** Returns false if another configuration covers the new one. */
   add(added: Configuration): boolean {
     const key = added.open.join(' ');
     const { value } = added.state;
     let known = this.byOpen.get(key);
     if (known === undefined) this.byOpen.set(key, (known = new Map()));
-    // What is absent is covered by anything that may go, too.
+    // A missing key is also covered by any value that may have expired.
     if (value === null) {
       for (const others of known.values()) if (this.isCovered(added, others)) return false;
     } else {

@@ -1,42 +1,47 @@
 /**
- * What a key's history says before any search: which operations count, in which order they were called, who wrote and
- * who reads each value, which versions are still to be told. Some of it changes as the search goes on through time:
- * `onCall` and `onReturn` tell it how far it is.
+ * Facts derived from a key's history before the search: the relevant operations, their call order, the writers and
+ * readers of each value, and the versions that replies have yet to report. Some facts change as the search advances
+ * through time, which it signals by calling `onCall` and `onReturn`.
  *
- * - Reads with unknown outcome say nothing and are left out, and so are operations that certainly never happened.
- * - A value with one writer, on a key whose versions change with its values alone, has one version: what a read told
- *   of it is known of its writer too, also of one whose outcome is unknown.
- * - A value that nobody is to read or compare any more is as good as any other: JUNK. Not on keys that count.
+ * - Reads with an unknown outcome carry no information and are omitted, as are operations that definitely failed.
+ * - If a key's version only changes with its value, a value with a single writer has a single version. A version that a
+ *   read reports then also applies to the writer, even if the write's outcome is unknown.
+ * - Values that will never be read or compared again are interchangeable and become JUNK, except on counter keys.
  */
 import type { HistoryLine, HistoryOp } from './history-record.js';
 import type { KeyState } from './check-key-model.js';
 
 const COUNTER_OPS: ReadonlySet<HistoryOp> = new Set<HistoryOp>(['get', 'put', 'incr', 'del']);
-/** No client writes it. */
+/** No client writes this value. */
 export const JUNK = '\u0000';
 
 export class KeyFacts {
-  /** By call time. */
+  /** Sorted by call time. */
   readonly ops: readonly HistoryLine[];
-  /** Of each the operation of the same connection that must take effect before it; -1: none. */
+  /** For each operation, the operation on the same connection that must take effect before it, or -1. */
   readonly before: Int32Array;
-  /** 1 for certain ones that write nothing. */
+  /** 1 for operations with a known outcome that don't write. */
   readonly observes: Uint8Array;
-  /** 1 for certain writes that are like each other while their value is junk, so that the order of returns will do. */
+  /**
+   * 1 for successful writes that are interchangeable while their value is junk, so they can be placed in return order.
+   */
   readonly isPlain: Uint8Array;
-  /** The key is counted: values come again and again, and none is junk. */
+  /** Whether the key is a counter. Its values can recur, so none of them is junk. */
   readonly counts: boolean;
-  /** Counted, and nothing else is there that could tell one number from another, or a version without its number. */
+  /**
+   * Whether the key is a counter and no operation could distinguish one number from another, or a version without its
+   * number.
+   */
   readonly onlyCounts: boolean;
   readonly expires: boolean;
-  /** Above this floor the operation is impossible. */
+  /** For each operation, the highest version floor at which it is still possible. */
   private readonly caps: Float64Array;
-  /** The least cap of those called from this one on. */
+  /** For each operation, the lowest cap among it and all later calls. */
   private readonly capsFrom: Float64Array;
-  /** Who still has to see a value: certain reads, and comparisons by value. */
+  /** The operations that still have to see each value: successful reads, and comparisons by value. */
   private readonly mentions = new Map<string, number>();
   private readonly writers = new Map<string, number>();
-  /** Certain reads that are not called yet. */
+  /** Successful reads that haven't been called yet. */
   private readonly readsAhead = new Map<string, number>();
   private called = 0;
 
@@ -50,7 +55,7 @@ export class KeyFacts {
     this.before = Int32Array.from(order, ({ line, i }) => {
       const earlier = before[i] ?? null;
       if (earlier === null || line.status !== 'ok' || lines[earlier]?.status !== 'ok') return -1;
-      // Time orders those that don't overlap.
+      // Operations that don't overlap are already ordered by time.
       return (lines[earlier].return_ns as number) < line.call_ns ? -1 : (place.get(earlier) ?? -1);
     });
     this.counts = ops.some((op) => op.op === 'incr');
@@ -78,7 +83,7 @@ export class KeyFacts {
     return i < this.called;
   }
 
-  /** It is placed in every configuration. */
+  /** At this point, the operation is placed in every configuration. */
   onReturn(i: number): void {
     const value = valueMentioned(this.ops[i] as HistoryLine);
     if (value !== null) add(this.mentions, value, -1);
@@ -88,14 +93,14 @@ export class KeyFacts {
     return !this.counts && (this.mentions.get(value) ?? 0) === 0;
   }
 
-  /** The key's versions have gone past one that an operation still has to tell or to find. */
+  /** Whether the key's version has passed a version that some operation has yet to report or match. */
   isTooLate(state: KeyState, open: readonly number[]): boolean {
     if (state.floor > (this.capsFrom[this.called] as number)) return true;
     for (const i of open) if (state.floor > (this.caps[i] as number)) return true;
     return false;
   }
 
-  /** The value goes away for good although certain reads of it are still to come. */
+  /** Whether the value would be lost permanently even though successful reads of it are still to come. */
   leavesReaders(from: KeyState, to: KeyState, open: readonly number[]): boolean {
     const { value } = from;
     if (this.counts || value === null || value === to.value || this.writers.get(value) !== 1) return false;
@@ -133,7 +138,7 @@ export class KeyFacts {
   }
 }
 
-/** By value, so that it tells no version. */
+/** An eviction compares by value, so it doesn't report a version. */
 function isEviction({ op, expected, output }: HistoryLine): boolean {
   return op === 'cad' && expected !== null && output === 1;
 }
@@ -151,12 +156,15 @@ function valueMentioned(op: HistoryLine): string | null {
   return compared === null ? valueRead(op) : String(compared);
 }
 
-/** Whether a certain operation changed the key. */
+/** Whether an operation with a known outcome changed the key. */
 function writes(op: HistoryLine): boolean {
   return op.op === 'put' || op.op === 'incr' || (op.op !== 'get' && op.output === 1);
 }
 
-/** What is told of a version is above the floor before a write, and the floor itself at most before anything else. */
+/**
+ * A write's reported version must be greater than the floor before it. For any other operation, the floor may equal the
+ * reported version.
+ */
 function capOf(op: HistoryLine): number {
   if (op.status !== 'ok') return Infinity;
   const { op: kind, output, version, expected_version: wanted } = op;

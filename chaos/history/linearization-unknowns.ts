@@ -1,10 +1,10 @@
 /**
- * Operations with unknown outcome, as a supply: each may be used once, at any time after its call, or never. Those
- * that do the same from now on are one kind, and only how many of a kind were used makes a difference. Kinds become
- * one as time goes by: when a value has no reader left, when a time to live is over, when a call is so old that
- * nothing that expires can be older.
+ * A pool of operations with unknown outcomes. Each may be used at most once, at any time after its call. Operations
+ * that have the same effect from now on form a kind, and only the number of uses per kind matters. Kinds merge over
+ * time: when a value has no readers left, when a TTL has elapsed, or when a call is so old that nothing that expires
+ * can be older.
  *
- * What a configuration has used is a sparse list, sorted by kind: [kind, count, kind, count, ...].
+ * A configuration records its uses as a sparse list sorted by kind: [kind, count, kind, count, ...].
  */
 import type { HistoryLine } from './history-record.js';
 import { lifetime, type ExpiryBounds } from './check-key-model.js';
@@ -18,7 +18,7 @@ interface Kind {
   readonly line: HistoryLine;
   left: number;
   does: string;
-  /** It may become the same as another one. */
+  /** Whether this kind may later merge with another kind. */
   mayJoin: boolean;
 }
 
@@ -26,7 +26,7 @@ export class UnknownKinds {
   private readonly kinds = new Map<number, Kind>();
   private readonly byDoing = new Map<string, Kind>();
   private nextNumber = 1;
-  /** Until this moment everything that is placed from now on may still happen. */
+  /** Every operation that is placed from now on may take effect as late as this time. */
   private nowNs = 0;
   private oldestLatestNs = Infinity;
 
@@ -55,7 +55,7 @@ export class UnknownKinds {
     return (this.kinds.get(number) as Kind).line;
   }
 
-  /** Time went on. Returns which kinds became another one, or null when none did. */
+  /** Advances the time. Returns a map from merged kinds to their new kinds, or null if none merged. */
   advance(nowNs: number, oldestLatestNs: number): Map<number, number> | null {
     this.nowNs = nowNs;
     this.oldestLatestNs = oldestLatestNs;
@@ -80,7 +80,7 @@ export class UnknownKinds {
     return joined;
   }
 
-  /** These were used in every configuration: they are gone. */
+  /** Removes operations that every configuration has used from the pool. */
   consume(used: Used): void {
     for (let i = 0; i < used.length; i += 2) {
       const kind = this.kinds.get(used[i] as number) as Kind;
@@ -91,14 +91,14 @@ export class UnknownKinds {
     }
   }
 
-  /** Whether somebody could find what nobody can find who is called after `latestNs`. */
+  /** Whether an operation in the pool could find a value that calls after `latestNs` can't find. */
   mayFind(latestNs: number): boolean {
     for (const { line } of this.kinds.values())
       if (needsPresence(line) && line.call_ns <= latestNs) return true;
     return false;
   }
 
-  /** Two lines with one description do the same from now on. */
+  /** Two lines with the same description have the same effect from now on. */
   private describe(line: HistoryLine): string {
     const { op, expected, expected_version: wanted, version } = line;
     const value = line.value !== null && this.facts.isJunk(String(line.value)) ? JUNK : line.value;
@@ -175,7 +175,7 @@ export function joinKinds(used: Used, joined: ReadonlyMap<number, number>): Used
   return [...counts].sort((a, b) => a[0] - b[0]).flat();
 }
 
-/** What both used; and, of `used`, what is not in `common`. */
+/** The uses that two configurations have in common. */
 export function commonUse(a: Used, b: Used): Used {
   const common: number[] = [];
   for (let i = 0; i < a.length; i += 2) {
@@ -185,6 +185,7 @@ export function commonUse(a: Used, b: Used): Used {
   return common;
 }
 
+/** The uses that are in `used` but not in `common`. */
 export function withoutUse(used: Used, common: Used): Used {
   const left: number[] = [];
   for (let i = 0; i < used.length; i += 2) {

@@ -1,13 +1,19 @@
-/** The wall clock that a server sees: `Date`, ahead or behind, fast or slow. The monotonic clock stays what it is. */
+/**
+ * Replaces a server's wall clock (`Date`) with one that can be ahead, behind, fast or slow. The monotonic clock is
+ * unaffected.
+ */
 import type { Ailments } from '../cluster/ailments.js';
 
-/** What the wall clock shows when the true one shows `trueMs`. */
+/** The faulty clock's time when the real time is `trueMs`. */
 export function ailingTime(trueMs: number, ailments: Ailments): number {
   const { clockAheadMs, clockRate, clockSinceMs } = ailments;
   return Math.floor(trueMs + clockAheadMs + (clockRate - 1) * (trueMs - clockSinceMs));
 }
 
-/** A `Date` for everybody in this process: libraries reckon with `new Date()` what the server asked `Date.now` for. */
+/**
+ * Replaces the whole `Date` class, because libraries combine `new Date()` with times that the server got from
+ * `Date.now`.
+ */
 export function ailingDate(date: DateConstructor, ailments: () => Ailments): DateConstructor {
   const trueNow = date.now.bind(date);
   const now = (): number => ailingTime(trueNow(), ailments());

@@ -1,8 +1,8 @@
 /**
- * The disk that a server sees (docs/decisions/0020-hurting-a-shipped-server.md): as slow and as full as the harness says,
- * and with notes of what a power cut would leave. Stands before `node:fs` for files that are opened below the data
- * directory, and before the batches of classic-level. What ails is asked for at every write: it changes while the server
- * runs.
+ * Injects disk faults into a server (docs/decisions/0020-hurting-a-shipped-server.md). It makes the disk slow or full
+ * as the harness requests, and records what would survive a power cut. It intercepts `node:fs` calls for files in the
+ * data directory, and classic-level's batches. The faults are looked up on every write, because they change while the
+ * server runs.
  */
 import type nodeFs from 'node:fs';
 import { existsSync, fstatSync, readSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { logsOfStore, sizeOf, type DurableNotes } from '../cluster/durable-notes
 type Fs = typeof nodeFs;
 type Callback = (error: Error | null, ...results: unknown[]) => void;
 
-/** What is used here of classic-level, which has no types for those who extend it. */
+/** The parts of classic-level that are used here. It has no types for its extension API. */
 export interface Batch {
   _write(options: { readonly sync?: boolean }): Promise<void>;
 }
@@ -26,11 +26,11 @@ const ENOSPC = -28;
 const HELD_LOOK_MS = 20;
 
 export class AilingDisk {
-  /** Since the room is limited, or this process began. */
+  /** Bytes written since the space limit was set or the process started. */
   private usedBytes = 0;
   /** The last known sizes of LevelDB's logs. */
   private readonly logBytes = new Map<string, number>();
-  /** Files below the data directory that are open for writing, by descriptor. `isSynced`: with `O_DSYNC`. */
+  /** Files in the data directory that are open for writing, by descriptor. `isSynced` means that `O_DSYNC` is set. */
   private readonly files = new Map<number, { readonly path: string; readonly isSynced: boolean }>();
 
   constructor(
@@ -39,7 +39,7 @@ export class AilingDisk {
     private readonly ailments: () => Ailments,
   ) {}
 
-  /** From now on this object's functions are ours. */
+  /** Replaces the functions of `fs` with wrappers that inject faults. */
   hurtFiles(fs: Fs): void {
     const { notes, files } = this;
     const { open, close, write, fdatasync, fsync, rename, unlink, statfs } = { ...fs };
@@ -47,7 +47,7 @@ export class AilingDisk {
       const path = files.get(file)?.path;
       if (path === undefined) return sync(file, done);
       if (this.ailments().holdsSyncs) return this.hold(done);
-      const { size } = fstatSync(file); // what is written meanwhile may be safe, or not
+      const { size } = fstatSync(file); // data written during the sync may or may not be durable
       const { lastOverwrite } = notes;
       this.later(() =>
         sync(file, (error) => {
@@ -78,7 +78,7 @@ export class AilingDisk {
         if (opened === undefined) return write(file, bytes, from, length, at, done);
         const { path, isSynced } = opened;
         this.later(() => {
-          // In-place writes take room, too, as on a copy-on-write file system.
+          // In-place writes use space too, as on a copy-on-write file system.
           if (this.roomBytes() < length) return done(fullFile());
           this.use(length);
           const isHeld = isSynced && this.ailments().holdsSyncs;
@@ -111,7 +111,7 @@ export class AilingDisk {
     Object.assign(fs, ours);
   }
 
-  /** From now on the batches of every store are ours. */
+  /** Intercepts the batches of every store. */
   hurtStores(prototype: Level): void {
     const writeBatch = this.writeBatch.bind(this);
     const make = prototype._chainedBatch;
@@ -179,7 +179,7 @@ export class AilingDisk {
     else setTimeout(run, slowMs);
   }
 
-  /** Until there is a power cut. If there is none after all, nobody may take it for durable. */
+  /** Hangs until the power cut. If the power cut never comes, the write fails so that it isn't considered durable. */
   private hold(failed: (error: Error) => void): void {
     if (this.ailments().holdsSyncs) setTimeout(() => this.hold(failed), HELD_LOOK_MS);
     else failed(Object.assign(new Error('EIO: the fsync never came about'), { code: 'EIO' }));
@@ -190,13 +190,13 @@ export class AilingDisk {
   }
 }
 
-/** As node:fs says it. */
+/** The error that node:fs returns for a full disk. */
 function fullFile(): Error {
   const words = 'ENOSPC: no space left on device, write';
   return Object.assign(new Error(words), { errno: ENOSPC, code: 'ENOSPC', syscall: 'write' });
 }
 
-/** As classic-level says it: LevelDB's words, with the file's name. */
+/** The error that classic-level returns for a full disk: LevelDB's message with the file name. */
 function fullStore(log: string): Error {
   return Object.assign(new Error(`IO error: ${log}: No space left on device`), { code: 'LEVEL_IO_ERROR' });
 }

@@ -1,9 +1,9 @@
 /**
- * Notes of what a server evicts, for runs that want evictions (chaos/cluster/evictions.ts has the harness's side). The server runs
- * an edited build that calls `globalThis.noteEvictions` before it drops what an entry of the log names. Only items that are there
- * in the named version are noted, and whose time is not over.
+ * Records a server's evictions in runs that use eviction (chaos/cluster/evictions.ts is the harness's side). The server
+ * runs an edited build that calls `globalThis.noteEvictions` before it drops the items listed in a log entry. Only
+ * unexpired items that still have the listed version are recorded.
  *
- * The file stands beside the data directory: a power cut takes nothing from it.
+ * The file is stored next to the data directory, so a simulated power cut doesn't affect it.
  */
 import { appendFileSync } from 'node:fs';
 

@@ -1,7 +1,7 @@
 /**
- * What the harness has each server load before its first line (`node --import`): the process sees its disk and its wall
- * clock through this module from then on, as well or as ailing as the harness says
- * (docs/decisions/0020-hurting-a-shipped-server.md). The server itself knows nothing of it.
+ * The module that the harness preloads into each server (`node --import`). It intercepts the process's disk and wall
+ * clock and injects the faults that the harness requests (docs/decisions/0020-hurting-a-shipped-server.md). The
+ * server's own code isn't aware of it.
  */
 import fs from 'node:fs';
 import { createRequire } from 'node:module';
@@ -27,11 +27,11 @@ let ailments = readAilments(data);
 setInterval(() => (ailments = readAilments(data)), LOOK_MS).unref();
 
 const disk = new AilingDisk(data, new DurableNotes(data), () => ailments);
-// The very copy that the program will load.
+// This must be the same copy that the program will load.
 const { ClassicLevel } = createRequire(program)('classic-level') as { ClassicLevel: { prototype: Level } };
 disk.hurtStores(ClassicLevel.prototype);
 disk.hurtFiles(fs);
 globalThis.Date = ailingDate(Date, () => ailments);
 callFrom(address, net.Socket.prototype);
-// Called by builds that tell what they evict, and by no other.
+// Only called by builds that report their evictions.
 Object.assign(globalThis, { noteEvictions: evictionNotes(data) });

@@ -1,8 +1,8 @@
 /**
- * Kill -9 of a node in the middle of a checkpoint, again and again on the same data folder. Its limits are so low that
- * it writes one checkpoint after the other; clients write all the time and remember what was acknowledged. After each
- * restart everything acknowledged must be there, and nothing counted twice; a write whose answer never came may be there
- * or not.
+ * Repeatedly kills a node with kill -9 in the middle of a checkpoint, and restarts it on the same data directory. The
+ * node's limits are so low that it writes checkpoints back to back. Clients write continuously and track what was
+ * acknowledged. After each restart, every acknowledged write must exist and no increment may be applied twice. A write
+ * that got no reply may or may not exist.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
@@ -13,22 +13,25 @@ import { ReplyError, RespClient } from '../clients/resp-client.js';
 
 const SHARDS = 2;
 const CLIENTS = 8;
-/** Keys of one client; their values make checkpoints large enough to be met in the middle. */
+/** Keys per client. Their values make checkpoints large enough for a kill to interrupt. */
 const KEYS = 250;
 const VALUE_BYTES = 4096;
-/** After the first sight of a temporary file; a checkpoint takes some tens of milliseconds. */
+/** The maximum delay after a temporary file appears. A checkpoint takes a few tens of milliseconds. */
 const DELAY_MS_MAX = 60;
 
 export interface KillTally {
   readonly rounds: number;
-  /** The killed process left a checkpoint that was being written. */
+  /** The number of kills that left a partly written checkpoint. */
   readonly during: number;
   readonly acknowledged: number;
-  /** Checkpoint files that were found after kills, whole or not. */
+  /** The number of checkpoint files found after kills, complete or not. */
   readonly files: number;
 }
 
-/** What one client knows of its keys: the last acknowledged number of each, and the one that may be there besides. */
+/**
+ * One client's view of its keys: the last acknowledged number of each key, and the unacknowledged write that may also
+ * have been applied.
+ */
 class Writer {
   private readonly acked = new Map<string, number>();
   private open: { key: string; number: number } | null = null;
@@ -39,7 +42,7 @@ class Writer {
 
   constructor(private readonly id: number) {}
 
-  /** Until the connection breaks. */
+  /** Writes until the connection breaks. */
   async write(client: RespClient): Promise<void> {
     try {
       for (;;) {
@@ -60,7 +63,7 @@ class Writer {
     }
   }
 
-  /** Throws when something acknowledged is missing, or something is there that was never sent. */
+  /** Throws if an acknowledged write is missing, or if a key has a value that was never sent. */
   async verify(client: RespClient): Promise<void> {
     const keys = [...new Set([...this.acked.keys(), ...(this.open === null ? [] : [this.open.key])])];
     const values = await Promise.all(keys.map((key) => client.call('GET', key)));
@@ -89,7 +92,7 @@ class WrongReply extends Error {}
 
 function expectReply(reply: unknown, wanted: string | number): void {
   if (reply === wanted) return;
-  // The node was killed with the write under way: that is no answer.
+  // The node was killed while the write was in flight, so treat this as no reply.
   if (reply instanceof ReplyError && reply.text.startsWith('OUTCOMEUNKNOWN')) throw new Error(reply.text);
   throw new WrongReply(`expected ${wanted}, got ${JSON.stringify(reply)}`);
 }
@@ -138,7 +141,7 @@ export async function killDuringCheckpoints(
     await Promise.all(writers.map((writer, i) => writer.verify(clients[i] as RespClient)));
     const before = tally(0).acknowledged;
     const writing = writers.map((writer, i) => writer.write(clients[i] as RespClient));
-    // Every key once before the first kill, so that there is something to write to disk.
+    // Write every key before the first kill, so that checkpoints have something to write.
     const enough = round === 1 ? CLIENTS * KEYS * 2 : CLIENTS;
     await until(() => tally(0).acknowledged > before + enough, 'writes are acknowledged', 60_000);
     await until(() => checkpointFiles(node).some(isTemporary), 'a checkpoint is being written', 60_000);
@@ -151,7 +154,7 @@ export async function killDuringCheckpoints(
     if (found.some(isTemporary)) during++;
     onRound(tally(round));
   }
-  // The last life: everything once more, and nothing in its log says that a file or record was bad.
+  // Start the node one last time, verify everything again, and check that its log reports no corrupt file or record.
   node.start();
   await until(() => isReady(node), 'the node is ready in the end', 40_000);
   const client = await RespClient.connect(node.resp);

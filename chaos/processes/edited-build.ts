@@ -1,16 +1,16 @@
-/** A copy of what is built, with a few places edited, as a program of its own. */
+/** Creates a standalone copy of the build with a few edits. */
 import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-/** `file`: below `src`. */
+/** `file` is relative to `src`. */
 export interface Edit {
   readonly file: string;
-  /** Stands there exactly once. */
+  /** Must occur exactly once in the file. */
   readonly from: string;
   readonly to: string;
 }
 
-/** Makes it in a folder; returns the script to run. */
+/** Creates the build in `folder`, and returns the script to run. */
 export function makeEditedBuild(folder: string, ...edits: readonly Edit[]): string {
   const built = path.join(folder, 'dist', 'src');
   mkdirSync(path.dirname(built), { recursive: true });
@@ -24,11 +24,11 @@ export function makeEditedBuild(folder: string, ...edits: readonly Edit[]): stri
 function apply(edit: Edit, built: string): void {
   const text = edited(edit, built);
   const file = path.join(built, edit.file);
-  rmSync(file); // not written over: it may be a link
+  rmSync(file); // don't overwrite it, because it may be a link
   writeFileSync(file, text);
 }
 
-/** The file with its edit; throws where what is to be replaced does not stand there exactly once. */
+/** Returns the file's edited text. Throws unless the text to replace occurs exactly once. */
 export function edited({ file, from, to }: Edit, built = 'dist/src'): string {
   const text = readFileSync(path.join(built, file), 'utf8');
   if (text.split(from).length !== 2) throw new Error(`${file} does not have exactly once: ${from}`);

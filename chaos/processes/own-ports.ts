@@ -1,8 +1,8 @@
 /**
- * Ports for servers that a test or a benchmark starts. Each process that asks has a block of ports to itself, and listens on
- * the block's first one as long as it runs: so no other test takes the port of a node that is down for a while, or that is
- * to start later. They lie below the range from which the system draws the ports of outgoing connections, which could
- * sit on one of ours.
+ * Allocates ports for servers that tests and benchmarks start. Each process reserves a block of ports by listening on
+ * the block's first port until it exits. This keeps other tests from taking the port of a node that is temporarily down
+ * or hasn't started yet. The blocks are below the ephemeral port range, so outgoing connections can't occupy them
+ * either.
  */
 import net from 'node:net';
 
@@ -10,12 +10,12 @@ const PORT_MIN = 10_240;
 const PORT_MAX = 32_768;
 const BLOCK_PORTS = 1024;
 
-/** The block's first port, and the next to be handed out; null before anybody asked. */
+/** The block's first port and the next port to allocate. Null until the first request. */
 let block: { readonly start: number; next: number } | null = null;
-/** Who asks while another is served waits. */
+/** Serializes concurrent requests. */
 let served: Promise<unknown> = Promise.resolve();
 
-/** Listens there; null when somebody else does. */
+/** Listens on the port. Returns null if it is in use. */
 async function listenOn(port: number): Promise<net.Server | null> {
   const server = net.createServer();
   return new Promise((resolve) => {
@@ -34,7 +34,7 @@ async function takeBlock(): Promise<{ start: number; next: number }> {
   for (let start = PORT_MIN; start < PORT_MAX; start += BLOCK_PORTS) {
     const holder = await listenOn(start);
     if (holder === null) continue;
-    holder.unref(); // held until the process ends, and no reason for it to go on
+    holder.unref(); // held until the process exits, without keeping it alive
     return { start, next: start + 1 };
   }
   throw new Error(`no free block of ${BLOCK_PORTS} ports from ${PORT_MIN} to ${PORT_MAX}`);
@@ -57,7 +57,7 @@ async function findInARow(count: number): Promise<number[]> {
   throw new Error(`no ${count} free ports in a row from ${start + 1} to ${start + BLOCK_PORTS - 1}`);
 }
 
-/** `count` ports in a row that nobody listens on. None comes again before all others of the block were handed out. */
+/** Returns `count` consecutive free ports. A port isn't reused until the rest of the block has been allocated. */
 export async function freePorts(count: number): Promise<number[]> {
   const found = served.then(() => findInARow(count));
   served = found.catch(() => undefined);

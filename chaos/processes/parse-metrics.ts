@@ -1,4 +1,4 @@
-/** Figures from a Prometheus text page. Pure. */
+/** Pure functions that extract values from Prometheus text output. */
 
 /** The sum over all label sets of a metric; null when the page doesn't have it. */
 export function sumOfMetric(page: string, name: string): number | null {

@@ -1,6 +1,6 @@
 /**
- * Real `quorate` processes in a temporary folder, on free ports of 127.0.0.1. Everything that was started is killed
- * and every folder removed by `close`, whatever the test did.
+ * Runs real `quorate` processes in a temporary directory, on free ports of 127.0.0.1. `close` kills every process and
+ * removes every directory, no matter what the test did.
  */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { freePorts } from './own-ports.js';
 export const PROGRAM = path.resolve('dist/bin/quorate.js');
 const POLL_MS_MIN = 50;
 const POLL_MS_MAX = 1_000;
-/** Until something counts as hanging. Long: the machine may be busy with other things. */
+/** How long to wait before treating something as hung. It is generous because the machine may be busy. */
 const PATIENCE_MS = 90_000;
 const WAIT = `${PATIENCE_MS / 1000}s`;
 
@@ -44,7 +44,7 @@ export interface StatusJson {
   }[];
 }
 
-/** A process with its output, as text so far. */
+/** A running process and its output so far. */
 export class Running {
   out = '';
   err = '';
@@ -66,7 +66,7 @@ export class Running {
     return this.process.pid ?? 0;
   }
 
-  /** Resolves once the output holds `words`; rejects when the process ends before. */
+  /** Resolves once the output contains `words`. Rejects if the process exits first. */
   async untilPrinted(words: string, timeoutMs = PATIENCE_MS): Promise<void> {
     await until(
       () => {
@@ -88,11 +88,11 @@ export class Running {
 export class Sandbox {
   readonly folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-it-'));
   private readonly running: Running[] = [];
-  /** Processes that others started and that end with us. */
+  /** Processes that were started elsewhere but must be killed on close. */
   private readonly pids: number[] = [];
   private isClosed = false;
 
-  /** `program` is the script that is run unless another is named. */
+  /** `program` is the default script to run. */
   constructor(readonly program = PROGRAM) {}
 
   path(...parts: string[]): string {
@@ -118,7 +118,7 @@ export class Sandbox {
     return running;
   }
 
-  /** Runs the program to its end. */
+  /** Runs the program until it exits. */
   run(...words: string[]): Promise<Finished> {
     return this.start(words).ended;
   }
@@ -141,7 +141,7 @@ export class ServerNode {
   running: Running | null = null;
   /** The build that it is started with. */
   program: string;
-  /** What it is started by: a command that runs the one behind it. */
+  /** A wrapper command that launches the node. */
   wrap: readonly string[] = [];
   readonly folder: string;
   readonly logFile: string;
@@ -171,7 +171,7 @@ export class ServerNode {
     return `127.0.0.1:${this.ports.moved}`;
   }
 
-  /** The first time with every flag; after that the data directory alone must do, or with what is to change. */
+  /** The first start passes every flag. Later starts pass only the data directory and `changes`. */
   start(wrap: readonly string[] = this.wrap, changes: readonly string[] = []): void {
     const flags = (['grpc', 'peer', 'resp', 'http'] as const).flatMap((name) => [
       `--${name}`,
@@ -219,7 +219,7 @@ export async function createNodes(
   );
 }
 
-/** Ports for so many nodes, of this process alone. */
+/** Allocates ports for `count` nodes, reserved for this process. */
 export async function nodePorts(count: number): Promise<Ports[]> {
   const numbers = await freePorts(count * 5);
   return Array.from({ length: count }, (_, i) => {
@@ -228,25 +228,25 @@ export async function nodePorts(count: number): Promise<Ports[]> {
   });
 }
 
-/** `quorate node show --json` of a node; null while nobody answers there. */
+/** Returns a node's `quorate node show --json` output, or null if the node doesn't respond. */
 export async function statusOf(sandbox: Sandbox, grpc: string): Promise<StatusJson | null> {
   const { code, out } = await sandbox.run('node', 'show', '--endpoint', grpc, '--json');
   return code === 0 ? (JSON.parse(out) as StatusJson) : null;
 }
 
-/** Whether `/readyz` says so. */
+/** Whether `/readyz` reports the node as ready. */
 export function saysReady(node: ServerNode): Promise<boolean> {
   return answersHttp(`http://127.0.0.1:${node.ports.http}/readyz`);
 }
 
-/** The same, for whoever waits: nobody need wait for a node that has ended. Its last line says why. */
+/** Like `saysReady`, but for polling. Fails with the node's last log line if the node has exited. */
 export function isReady(node: ServerNode): Promise<boolean> {
   if (node.running?.isEnded !== true) return saysReady(node);
   const last = node.log().trimEnd().split('\n').at(-1) ?? '';
   throw new Error(`node ${node.number} has ended: ${last}`);
 }
 
-/** Waits until it is ready; else tells what it said last, and whether it runs. */
+/** Waits until the node is ready. On failure, reports the node's last output and whether it is running. */
 export async function untilReady(node: ServerNode, what: string): Promise<void> {
   try {
     await until(() => isReady(node), what);
@@ -256,7 +256,7 @@ export async function untilReady(node: ServerNode, what: string): Promise<void> 
   }
 }
 
-/** Starts the nodes, makes one cluster of them, and waits until each is ready. */
+/** Starts the nodes, creates a cluster from them, and waits until every node is ready. */
 export async function startCluster(
   sandbox: Sandbox,
   nodes: readonly ServerNode[],
@@ -276,12 +276,12 @@ async function answersHttp(url: string): Promise<boolean> {
   try {
     return (await fetch(url)).status === 200;
   } catch (error) {
-    if (error instanceof TypeError) return false; // nobody listens
+    if (error instanceof TypeError) return false; // nothing is listening
     throw error;
   }
 }
 
-/** Waits for a condition of the outside world; says which one didn't come. */
+/** Polls until an external condition holds. The timeout error names the condition. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what: string,
@@ -293,7 +293,7 @@ export async function until(
     if (await condition()) return;
     const waitedMs = performance.now() - beganMs;
     if (waitedMs > timeoutMs) throw new Error(`within ${timeoutMs} ms not: ${what}`);
-    // A condition that starts a process would keep a core busy. The longer the wait, the less often such a one is checked.
+    // A condition that starts a process would keep a core busy, so poll it less often as the wait gets longer.
     const backoffMs = Math.min(3 * (performance.now() - askedMs), waitedMs / 4, POLL_MS_MAX);
     await new Promise((resolve) => setTimeout(resolve, Math.max(POLL_MS_MIN, backoffMs)));
   }
@@ -303,9 +303,9 @@ export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
   } catch {
-    return false; // no such process, or none of ours
+    return false; // the process doesn't exist or isn't ours
   }
-  // A zombie is dead: its parent has not asked for it yet.
+  // A zombie has exited, but its parent hasn't reaped it yet.
   const state = spawnSync('ps', ['-o', 'stat=', '-p', String(pid)], { encoding: 'utf8' });
   return state.error !== undefined || (state.status === 0 && !state.stdout.startsWith('Z'));
 }

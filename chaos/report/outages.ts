@@ -1,4 +1,4 @@
-/** For each slot range, the times without an acknowledged write, and which faults were on meanwhile. */
+/** Finds the periods in which a slot range had no acknowledged write, and the faults that were active during them. */
 import type { RecordedOperation } from '../history/history-record.js';
 
 export interface Span {
@@ -8,14 +8,14 @@ export interface Span {
 
 export interface Availability {
   readonly longest: Span;
-  /** Those that are long enough to be told. */
+  /** The outages that are long enough to report. */
   readonly outages: readonly Span[];
 }
 
-/** A shard is to be back within this time. Shorter pauses are elections, and what else the machine has to do. */
+/** A shard should recover within this time. Shorter pauses come from elections and other load on the machine. */
 export const OUTAGE_MS_MIN = 1_000;
 
-/** One for each range. `rangeOf` returns the index of a key's range. */
+/** Returns one result per range. `rangeOf` returns the index of a key's range. */
 export function availabilityOf(
   operations: readonly RecordedOperation[],
   rangeCount: number,
@@ -39,14 +39,14 @@ export function lengthOf({ fromMs, untilMs }: Span): number {
   return untilMs - fromMs;
 }
 
-/** How many of these nodes were hurt at one moment of the span. */
+/** The largest number of these nodes that had a fault at the same time during the span. */
 export function hurtAtOnce(
   nodes: readonly number[],
   faults: readonly (Span & { readonly node: number })[],
   span: Span,
 ): number {
   const on = during(faults, span).filter(({ node }) => nodes.includes(node));
-  // The most are hurt when the last one of them begins.
+  // The maximum is always reached at the start of some fault.
   const counts = on.map(({ fromMs }) => {
     const atMs = Math.max(fromMs, span.fromMs);
     return new Set(on.filter((fault) => fault.fromMs <= atMs && fault.untilMs > atMs).map(({ node }) => node))
@@ -55,7 +55,7 @@ export function hurtAtOnce(
   return Math.max(0, ...counts);
 }
 
-/** What was on at any moment of the span. */
+/** The faults that were active at any time during the span. */
 export function during<T extends Span>(faults: readonly T[], { fromMs, untilMs }: Span): T[] {
   return faults.filter((fault) => fault.fromMs < untilMs && fault.untilMs > fromMs);
 }

@@ -1,4 +1,4 @@
-/** What a report says of a run: plain data, made once, for the summary and the timeline alike. */
+/** A run's report as plain data. It is built once, and used for both the summary and the timeline. */
 import { hasSlot } from '../../src/base/index.js';
 import { slotOf } from '../slot-ranges.js';
 import { repeatLine } from '../options.js';
@@ -16,28 +16,28 @@ import {
 import { secondsOf, type Second } from './seconds.js';
 import { groupsServing, homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
 
-/** Nodes go by their places, from 1 on: one that was replaced has the place of the one before. */
+/** Nodes are identified by their 1-based positions. A replacement node takes its predecessor's position. */
 export interface Report {
   readonly seed: number;
   readonly nodes: number;
   readonly durationMs: number;
-  /** Until here faults began; behind it everything was healed. */
+  /** Faults were injected until this time, and healed afterward. */
   readonly hurtMs: number;
   readonly repeat: string;
   readonly checks: readonly Check[];
-  /** What this run could not check or play, and why. */
+  /** The checks and faults that this run had to skip, with the reasons. */
   readonly unchecked?: readonly string[];
   readonly seconds: readonly Second[];
   readonly faults: readonly ReportedFault[];
   readonly ranges: readonly RangeReport[];
-  /** The longest of its kind; null: none was long enough to be told. */
+  /** The longest single-fault outage, or null if none was long enough to report. */
   readonly oneFault: OneFaultOutage | null;
   readonly plans: readonly PlanSpan[];
 }
 
 export function reportOf(run: Evidence, checks: readonly Check[]): Report {
   const { options, durationMs, watch } = run;
-  // One that never ended was still on.
+  // Treat a fault that never ended as active until the end of the run.
   const faults = run.faults.map((fault) => ({ ...fault, untilMs: fault.untilMs || durationMs }));
   const ranges = rangeReports(run, faults);
   return {

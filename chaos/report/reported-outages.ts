@@ -1,15 +1,15 @@
-/** Faults and the outages of slot ranges as a report tells them. */
+/** Faults and slot range outages in the report's format. */
 import type { SlotRange } from '../../src/base/index.js';
 import type { Span } from './outages.js';
 import type { Reign } from './story.js';
 
 export interface ReportedFault extends Span {
   readonly kind: string;
-  /** 0: of the whole cluster. */
+  /** 0 for a cluster-wide fault. */
   readonly node: number;
 }
 
-/** Faults that leave every node at work: they move replicas or slots, or slow all nodes alike. */
+/** Faults that don't take out any node. They move replicas or slots, or slow down all nodes equally. */
 const HURTS_NO_NODE: readonly string[] = [
   'migrate',
   'membership',
@@ -26,23 +26,29 @@ export function hurtsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {
   return !HURTS_NO_NODE.includes(kind);
 }
 
-/** A time in which a range took no write. */
+/** A period in which a range accepted no writes. */
 export interface Outage extends Span {
-  /** The shard that had the range. During a hand-over: the worst hurt of the source, the target and the meta group (0). */
+  /**
+   * The shard that owned the range. During a hand-over, this is whichever of the source, the target and the meta group
+   * (0) had the most faulty replicas.
+   */
   readonly shard: number;
   readonly replicas: number;
-  /** Replicas on nodes that were hurt at the same moment of it: with half of them nobody can write. */
+  /**
+   * The number of replicas on nodes that had a fault at the same time during the outage. Writes are impossible once
+   * this reaches half of the replicas.
+   */
   readonly hurt: number;
 }
 
 export interface RangeReport extends SlotRange {
   readonly longest: Outage;
-  /** Those that are long enough to be told. */
+  /** The outages that are long enough to report. */
   readonly outages: readonly Outage[];
   readonly leaders: readonly Reign[];
 }
 
-/** An outage during which just one fault was on, and that fault. */
+/** An outage during which exactly one fault was active, and that fault. */
 export interface OneFaultOutage {
   readonly longest: Outage;
   readonly fault: ReportedFault;

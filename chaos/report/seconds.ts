@@ -1,12 +1,12 @@
-/** What clients were told in each second of a run, and how long it took. */
+/** The clients' outcomes and latencies for each second of a run. */
 import type { RecordedOperation } from '../history/history-record.js';
 
 export interface Second {
   acknowledged: number;
   refused: number;
-  /** By the time of the call: an unknown outcome has no other. */
+  /** Counted at the time of the call, because an unknown outcome has no return time. */
   unknown: number;
-  /** Of acknowledged operations; null when there were none. */
+  /** The latency of acknowledged operations, or null if there were none. */
   p50Ms: number | null;
   p99Ms: number | null;
 }

@@ -1,25 +1,28 @@
-/** From what was seen once a second: which shard had each slot, who led it from when to when, and which plans were under way. */
+/**
+ * Reconstructs a run's events from the once-per-second samples: which shard owned each slot, which node led it and
+ * when, and which plans were in progress.
+ */
 import { hasSlot, META_GROUP } from '../../src/base/index.js';
 import { ownerOf } from '../slot-ranges.js';
 import type { Look } from '../watch.js';
 import type { Span } from './outages.js';
 
 export interface Reign extends Span {
-  /** 0: nobody was known to lead, or nobody could be asked. */
+  /** 0 if no leader was known or no node responded. */
   readonly node: number;
 }
 
 export interface PlanSpan extends Span {
   readonly id: number;
   readonly kind: string;
-  /** The node that it is about; 0: none. */
+  /** The affected node, or 0 if there is none. */
   readonly node: number;
   readonly state: string;
   /** The shards that it moves, or the source and the target of its slots. */
   readonly shards: readonly number[];
 }
 
-/** The leaders of the shards that had a slot. What was seen holds until the next look. */
+/** The leaders of the shards that owned a slot. Each sample is assumed to hold until the next one. */
 export function reignsOf(slot: number, looks: readonly Look[], durationMs: number): Reign[] {
   const reigns: Reign[] = [];
   for (const [i, { atMs, cluster }] of looks.entries()) {
@@ -32,7 +35,10 @@ export function reignsOf(slot: number, looks: readonly Look[], durationMs: numbe
   return reigns;
 }
 
-/** The nodes that had replicas of the shard, as last seen before that moment; at first sight when it was earlier. */
+/**
+ * The nodes that had replicas of the shard in the last sample before `atMs`, or in the first sample if none is that
+ * early.
+ */
 export function homesOf(shard: number, looks: readonly Look[], atMs: number): number[] {
   const seen = looks.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
   const look = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
@@ -41,13 +47,14 @@ export function homesOf(shard: number, looks: readonly Look[], atMs: number): nu
 }
 
 /**
- * The groups that a write to a slot may have needed during the span, from the last look before it to the first one after it: the slot's
- * shards, and both shards and the meta group of a hand-over of the slot.
+ * The groups that a write to a slot may have needed during the span: the slot's shards and, during a hand-over of the
+ * slot, both shards and the meta group. It uses the samples from the last one before the span to the first one after
+ * it.
  */
 export function groupsServing(slot: number, looks: readonly Look[], { fromMs, untilMs }: Span): number[] {
   const seen = looks.filter(({ cluster }) => cluster !== null);
   const countBefore = (ms: number): number => seen.filter(({ atMs }) => atMs <= ms).length;
-  // A look is answered at some time before the next one starts.
+  // A sample's response arrives at some time before the next sample starts.
   const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
   const groups = new Set(around.flatMap(({ cluster }) => ownerOf(cluster?.shards ?? [], slot)?.id ?? []));
   for (const plan of around.flatMap(({ cluster }) => cluster?.plans ?? [])) {
@@ -65,8 +72,8 @@ export function isEnded({ state }: { readonly state: string }): boolean {
 }
 
 /**
- * Plans, by when they were first seen and first seen ended. One that began and ended between two looks is as long as the
- * coordinator says.
+ * The plans, each from when it was first seen until it was first seen finished. A plan that started and finished
+ * between two samples gets the duration that the coordinator reports.
  */
 export function plansOf(looks: readonly Look[]): PlanSpan[] {
   const spans = new Map<number, PlanSpan>();

@@ -1,4 +1,4 @@
-/** The report as text that a person reads in ten seconds. */
+/** Formats the report as a text summary that takes ten seconds to read. */
 import { describeSlots } from '../slot-ranges.js';
 import { owedOutages } from '../verdict/check-availability.js';
 import { during, lengthOf } from './outages.js';
@@ -54,13 +54,13 @@ function oneFaultLine({ oneFault }: Report): string {
   return `away the longest while just one fault was on: ${pauseOf(oneFault.longest, [oneFault.fault])}`;
 }
 
-/** Without the outages that are long enough to be told. */
+/** The availability in percent, counting only the outages that are long enough to report. */
 function shareOf({ ranges, durationMs }: Report): string {
   const lostMs = ranges.flatMap(({ outages }) => outages).reduce((sum, outage) => sum + lengthOf(outage), 0);
   return (100 * (1 - lostMs / (durationMs * ranges.length))).toFixed(1);
 }
 
-/** For every slot range. */
+/** Covers every slot range. */
 export function pausesOf({ ranges, faults }: Report): string[] {
   return [
     'longest time without an acknowledged write, and the faults that were on:',

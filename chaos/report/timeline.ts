@@ -1,4 +1,6 @@
-/** The report as one page that stands for itself: `timeline.html` beside this file, with the data of the run in it. */
+/**
+ * Renders the report as a self-contained page, by embedding the run's data in the `timeline.html` next to this file.
+ */
 import { readFileSync } from 'node:fs';
 
 import type { Report } from './report.js';
@@ -9,7 +11,8 @@ const PLACE = '{ "put": "the report here" }';
 export function timelineOf(report: Report): string {
   const page = readFileSync(PAGE, 'utf8');
   if (!page.includes(PLACE)) throw new Error(`${PAGE.pathname} has no place for the report: ${PLACE}`);
-  // `<` could end the script element that holds the data; and a function, since `$&` would mean something.
+  // Escape `<`, which could close the script element that holds the data. Insert the data with a function, because `$&`
+  // is special in a replacement string.
   const data = JSON.stringify(report).replaceAll('<', '\\u003c');
   return page.replace(PLACE, () => data);
 }

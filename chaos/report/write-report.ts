@@ -1,4 +1,4 @@
-/** The folder that a run leaves: what each file is for stands in docs/operations/chaos.md. */
+/** Writes a run's output directory. docs/operations/chaos.md describes each file. */
 import {
   copyFileSync,
   mkdirSync,
@@ -22,7 +22,7 @@ const LINES_AT_ONCE = 10_000;
 export function writeReport(folder: string, run: Evidence, report: Report): void {
   const inFolder = (name: string): string => path.join(folder, name);
   mkdirSync(inFolder('logs'), { recursive: true });
-  // An earlier run may have had more nodes. Other files there are the user's.
+  // An earlier run may have had more nodes. Any other files in the directory belong to the user.
   for (const name of readdirSync(inFolder('logs')))
     if (/^node-\d+\.log$/.test(name)) rmSync(inFolder(`logs/${name}`));
   const details = report.checks.flatMap(({ name, problems }) =>
@@ -38,7 +38,7 @@ export function writeReport(folder: string, run: Evidence, report: Report): void
   for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inFolder(`logs/node-${i + 1}.log`));
 }
 
-/** In pieces: the history of a long run is longer than a string may be. */
+/** Writes in chunks, because a long run's history exceeds the maximum string length. */
 function writeHistory(file: string, { history, evictions }: Evidence): void {
   const operations = [...history.operations, ...evictions];
   const fd = openSync(file, 'w');

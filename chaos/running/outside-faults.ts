@@ -1,4 +1,7 @@
-/** The faults that can be caused through a cluster's API. One that moves replicas or slots undoes itself, also when the run ends early. */
+/**
+ * The faults that can be injected through a cluster's API. A fault that moves replicas or slots is undone afterward,
+ * even if the run ends early.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
@@ -8,7 +11,7 @@ import { isEnded } from '../report/story.js';
 import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';
 import type { RunningCluster } from './running-cluster.js';
 
-/** Faults of one group are played one after the other, and the two groups at the same time. */
+/** Faults within a group run one at a time, and the two groups run concurrently. */
 const GROUPS = [
   ['transfer', 'checkpoint', 'disconnect'],
   ['migrate', 'membership', 'split'],
@@ -19,7 +22,7 @@ export type OutsideFault = (typeof OUTSIDE_FAULTS)[number];
 const PAUSE_MS = [200, 3_000] as const;
 const LOOK_AGAIN_MS = 250;
 const CHECKPOINT_MS = 10_000;
-/** A move or a drain that takes longer is ended half-way. */
+/** A move or drain that takes longer than this is aborted. */
 const MOVE_MS = 40_000;
 const UNDO_MS = 120_000;
 
@@ -33,14 +36,14 @@ export interface Stage {
 
 export class OutsideFaults {
   readonly played: ReportedFault[] = [];
-  /** What is not undone yet, as the commands that would undo it. */
+  /** The commands that would undo the changes that haven't been undone yet. */
   readonly owed = new Set<string>();
-  /** By kind, why it could not be played the last time. */
+  /** For each kind of fault, why its last attempt was skipped. */
   readonly obstacles = new Map<OutsideFault, string>();
 
   constructor(private readonly stage: Stage) {}
 
-  /** Resolves when the run is over, and all is undone that could be. */
+  /** Resolves when the run has ended and everything that can be undone has been undone. */
   async run(kinds: readonly OutsideFault[], prng: Prng): Promise<void> {
     const groups = GROUPS.map((group) => kinds.filter((kind) => group.some((name) => name === kind)));
     await Promise.all(groups.map((group, i) => this.playInTurn(group, prng.stream(`group ${i}`))));
@@ -65,7 +68,7 @@ export class OutsideFaults {
     }
   }
 
-  /** Returns the id of the node that it was about (0: none), or why it was not played. */
+  /** Returns the affected node's id (0 if there is none), or the reason why the fault was skipped. */
   async play(kind: OutsideFault, seen: ClusterResponse, prng: Prng): Promise<number | string> {
     const { cluster } = this.stage;
     const shard = prng.pick(shardsWithSlots(seen.shards));
@@ -79,7 +82,7 @@ export class OutsideFaults {
       const answer = await cluster.ask('checkpoint', { group, timeoutMs: CHECKPOINT_MS }, 2 * CHECKPOINT_MS);
       return answer === null ? cluster.lastFailure : 0;
     }
-    // Undoing must not meet what an administrator or a repair has begun.
+    // Undoing a fault must not interfere with work that an administrator or a repair has started.
     const members = seen.nodes.filter(({ state }) => state !== 'removed');
     if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
       return 'a plan was in progress, or a node was down';
@@ -99,7 +102,7 @@ export class OutsideFaults {
     const outcome = answer === null ? this.stage.cluster.lastFailure : node;
     if (answer !== null)
       await this.until((seen) => this.stage.isOver() || stateIn(seen) === 'drained', MOVE_MS);
-    // A request without an answer may have been carried out, too.
+    // A request that got no response may still have been executed.
     const isUndone = await this.until(async (seen) => {
       if (!['draining', 'drained'].includes(stateIn(seen))) return true;
       await this.manage({ action: 'undrain', node });
@@ -118,7 +121,7 @@ export class OutsideFaults {
     const outcome = plan === null ? this.stage.cluster.lastFailure : from;
     if (plan !== null) {
       await this.until((seen) => this.stage.isOver() || isAtRest(seen), MOVE_MS);
-      await this.manage({ action: 'abort', plan: plan.id }); // refused if it has ended
+      await this.manage({ action: 'abort', plan: plan.id }); // rejected if it has finished
     }
     const isUndone = await this.until(async (seen) => {
       if (!isAtRest(seen)) return false;
@@ -131,7 +134,7 @@ export class OutsideFaults {
     return outcome;
   }
 
-  /** The split is not forced, so the cluster refuses to separate keys that its users' transactions need in one shard. */
+  /** The split isn't forced, so the cluster won't separate keys that its users' transactions need in one shard. */
   private async splitAndMerge(shard: ShardSlots): Promise<number | string> {
     const { cluster, ranges, isOver } = this.stage;
     const group = shard.id;
@@ -148,7 +151,7 @@ export class OutsideFaults {
     this.owed.add(undo);
     if (plan !== null) {
       await this.until((seen) => isOver() || isAtRest(seen), MOVE_MS);
-      await this.manage({ action: 'abort', plan: plan.id }); // refused if it has committed
+      await this.manage({ action: 'abort', plan: plan.id }); // rejected if it has committed
     }
     const isUndone = await this.until(async (seen) => {
       if (!isAtRest(seen)) return false;
@@ -165,7 +168,7 @@ export class OutsideFaults {
     return this.stage.cluster.ask('manage', { ...request, dryRun: false, forwarded: false });
   }
 
-  /** False: it did not come true in time. */
+  /** Returns false on timeout. */
   private async until(
     isTrue: (seen: ClusterResponse) => boolean | Promise<boolean>,
     withinMs: number,

@@ -1,11 +1,11 @@
 /**
- * Keeps the clients of a run below one key prefix. The history has the keys without it. A stored key has the slot of the history's
- * key, so that the report's slot ranges are right.
+ * Confines a run's clients to one key prefix. The history records keys without the prefix. A stored key hashes to the
+ * same slot as its key in the history, so that the report's slot ranges are correct.
  */
 import type { CacheClient } from '../../src/client/index.js';
 import type { RespConnection } from '../clients/workers.js';
 
-/** Which words of a command are keys. A script gets its key once more among its arguments. */
+/** The positions of the keys in each command. A script also receives its key as an argument. */
 const KEY_PLACES: Readonly<Record<string, readonly number[]>> = {
   GET: [1],
   SET: [1],
@@ -18,14 +18,14 @@ const KEY_PLACES: Readonly<Record<string, readonly number[]>> = {
 const KEY_METHODS = ['getEntry', 'set', 'setIfAbsent', 'compareAndSet', 'delete', 'increment'] as const;
 
 export class OwnKeys {
-  /** `prefix` has no braces. */
+  /** `prefix` must not contain braces. */
   constructor(readonly prefix: string) {}
 
   stored(key: string): string {
     return key.includes('{') ? this.prefix + key : `${this.prefix}{${key}}`;
   }
 
-  /** What stored keys begin with whose keys have no hash tag, and begin with `start`. */
+  /** The stored prefix of all keys that start with `start` and have no hash tag. */
   storedStart(start: string): string {
     return `${this.prefix}{${start}`;
   }
@@ -35,7 +35,9 @@ export class OwnKeys {
     return stored.slice(this.prefix.length + 1, -1);
   }
 
-  /** The result has only the methods that the clients call, so no other can reach a foreign key. */
+  /**
+   * The result only has the methods that the clients use, so that no other method can reach a key outside the prefix.
+   */
   confineSdk(sdk: CacheClient): CacheClient {
     const methods = KEY_METHODS.map((name) => [
       name,
@@ -47,7 +49,7 @@ export class OwnKeys {
     return { ...Object.fromEntries(methods), watch } as CacheClient;
   }
 
-  /** The result throws for a command whose keys are not known. */
+  /** The returned connection throws for a command whose key positions are unknown. */
   confineResp(connection: RespConnection): RespConnection {
     return {
       call: (...words) => {

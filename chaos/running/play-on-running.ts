@@ -1,4 +1,7 @@
-/** A chaos run against a cluster that somebody else runs and has marked for it: its options, its course, and the cleaning up. */
+/**
+ * A chaos run against an existing cluster that its operator has marked for chaos testing. Covers the options, the run
+ * itself, and the cleanup.
+ */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -49,7 +52,7 @@ export interface Target {
   /** The gRPC addresses of all nodes. The report numbers the nodes in this order. */
   readonly endpoints: readonly string[];
   readonly access: Partial<ConnectOptions>;
-  /** How the line begins that repeats the run. */
+  /** The start of the command that repeats the run. */
   readonly command: string;
   readonly print: (line: string) => void;
 }
@@ -66,7 +69,7 @@ export function readRunningOptions(flags: ChaosFlags, drawSeed: () => number): R
   };
 }
 
-/** Prints the summary. Null: it was interrupted, and there is no report. */
+/** Prints the summary. Returns null if the run was interrupted, in which case there is no report. */
 export async function playOnRunning(options: RunningOptions, target: Target): Promise<Report | null> {
   const sdk = await connect({ endpoints: target.endpoints, ...target.access, breaker: false });
   const run = new RunOnRunning(options, new RunningCluster(target.endpoints, target.access), sdk);
@@ -125,7 +128,7 @@ class RunOnRunning {
     this.faults = new OutsideFaults({ cluster, ranges: () => this.ranges, nowMs: this.nowMs, isOver, note });
   }
 
-  /** The commands that would undo what is not undone yet. */
+  /** The commands that would undo the changes that haven't been undone yet. */
   get leftOver(): string[] {
     return [...this.faults.owed, ...(this.hasKeys ? [`quorate del --prefix ${this.keys.prefix}`] : [])];
   }
@@ -134,7 +137,7 @@ class RunOnRunning {
     for (const command of this.leftOver) note(`left for you to undo: ${command}`);
   }
 
-  /** Null: it was interrupted. */
+  /** Returns null if the run was interrupted. */
   async play(): Promise<Evidence | null> {
     const { cluster, keys, attempts, nowMs } = this;
     const first = await cluster.look();
@@ -146,7 +149,7 @@ class RunOnRunning {
     const ranges = rangesOf(first.shards, kinds.includes('split'));
     this.ranges = ranges;
     const sdk = keys.confineSdk(this.sdk);
-    // Says at once why this user may not write, where warming up would try for long.
+    // Fail fast if this user isn't allowed to write. The warm-up would keep retrying for a long time.
     await sdk.set('warm', '');
     const [watched] = await Promise.all([beginWatch(sdk), warmUp(sdk, ranges)]);
 
@@ -186,7 +189,7 @@ class RunOnRunning {
     await playing;
     floor.isOver = true;
     watch.end();
-    // A node that stands still would keep some clients waiting for ever.
+    // A stalled node would block some clients forever.
     if ((await attempts.run('ending the clients', Promise.all(clients), LOOK_MS)) === null)
       cluster.disconnect();
     const durationMs = nowMs();
@@ -238,7 +241,7 @@ class RunOnRunning {
     return this.isInterrupted ? null : this.attempts.run(what, work(), LOOK_MS);
   }
 
-  /** An administrator who takes the mark away ends the run as Ctrl-C does. */
+  /** If an administrator removes the mark, the run ends as it does on Ctrl-C. */
   private async untilOver(): Promise<void> {
     while (this.nowMs() < this.options.seconds * 1000 && !this.isInterrupted) {
       await sleep(LOOK_AGAIN_MS);
@@ -278,7 +281,7 @@ class RunOnRunning {
     return found;
   }
 
-  /** The cluster, without the plans that it had before the run. */
+  /** Returns the cluster's state, without the plans that predate the run. */
   private async atRest(first: ClusterResponse): Promise<ClusterResponse> {
     let last = first;
     const isAtRest = async (): Promise<boolean> => {
@@ -291,7 +294,10 @@ class RunOnRunning {
     return last;
   }
 
-  /** What is still so after a while; a rebalance after a drain may begin late, and is waited for. */
+  /**
+   * Returns the outdated state that persists after a while. It waits for a rebalance after a drain, which may start
+   * late.
+   */
   private async zombies(): Promise<string[]> {
     for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(LOOK_AGAIN_MS)) {
       const found = await this.cluster.zombies();

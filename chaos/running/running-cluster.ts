@@ -1,4 +1,4 @@
-/** A cluster that somebody else runs, as the harness reaches it: by the calls of an administrator, and by Redis' protocol. */
+/** The harness's access to an existing cluster, through the admin API and the Redis protocol. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
@@ -22,7 +22,7 @@ const VERIFY_MS = 20_000;
 
 export class RunningCluster {
   readonly control: ReturnType<typeof createGrpcControlClient>;
-  /** Why the last call that failed did so. */
+  /** The reason for the most recent failed call. */
   lastFailure = '';
   private readonly respTls: ConnectionOptions | undefined;
   private readonly connections = new Set<RespClient>();
@@ -42,7 +42,10 @@ export class RunningCluster {
     this.respTls = files ? { ca: read(files.ca), cert: read(files.cert), key: read(files.key) } : undefined;
   }
 
-  /** Asks one node, once; after a failure the next call goes to another. Null: it was refused, or not answered. */
+  /**
+   * Sends the request once to one node. After a failure, the next call goes to another node. Returns null if the
+   * request was rejected or got no response.
+   */
   async ask<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
@@ -54,7 +57,7 @@ export class RunningCluster {
     return answer;
   }
 
-  /** As `ask`, for a call that may be repeated: each node gets its turn. */
+  /** Like `ask`, but tries each node in turn. The call must be safe to repeat. */
   async askAny<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
@@ -71,12 +74,12 @@ export class RunningCluster {
     return this.askAny('cluster', { forwarded: false });
   }
 
-  /** Null: no node answers. */
+  /** Returns null if no node responds. */
   async setting(name: string): Promise<string | null> {
     return (await this.askAny('config', { action: 'get', name, value: '' }))?.settings[0]?.value ?? null;
   }
 
-  /** Shards whose replicas differ, in words. */
+  /** Describes the shards whose replicas differ. */
   async verify(shards: readonly number[]): Promise<string[]> {
     const problems: string[] = [];
     for (const group of shards) {
@@ -88,7 +91,7 @@ export class RunningCluster {
     return problems;
   }
 
-  /** What nodes wrongly believe at this moment, in words. */
+  /** Describes the outdated state that nodes currently have. */
   async zombies(): Promise<string[]> {
     const seen = await this.look();
     if (seen === null) return ['no node tells of the cluster'];
@@ -102,7 +105,7 @@ export class RunningCluster {
     return findZombies(nodes, seen.shards);
   }
 
-  /** It has the TLS and the login of the command. Rejects if the node does not accept them in time. */
+  /** Connects with the command's TLS settings and credentials. Rejects if the node doesn't accept them in time. */
   async connectResp(address: string): Promise<RespConnection> {
     const { user, password, token } = this.access;
     const secret = token ?? password;
@@ -126,7 +129,7 @@ export class RunningCluster {
     };
   }
 
-  /** Breaks the harness's own connections of Redis' protocol, whatever is under way on them. Returns how many there were. */
+  /** Destroys the harness's own Redis connections, even if requests are in flight. Returns how many there were. */
   disconnect(): number {
     const count = this.connections.size;
     for (const client of this.connections) client.close();

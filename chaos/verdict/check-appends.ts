@@ -1,4 +1,4 @@
-/** The workload `append`: its transactions must have a serial order that agrees with real time. */
+/** Checks the `append` workload: its transactions must have a serial order that is consistent with real time. */
 import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
 import type { Check } from './check.js';
 

@@ -1,7 +1,7 @@
 /**
- * What a shard owes its clients: to take writes while most of its replicas are well. It is to be back within two seconds of
- * any single fault (the summary tells the longest time away, and the longest with just one fault on); a run fails only where
- * it took so long that something must have been stuck.
+ * Checks that a shard accepts writes while a majority of its replicas is healthy. A shard should recover from any
+ * single fault within two seconds, and the summary shows both the longest outage and the longest single-fault outage. A
+ * run only fails if an outage was so long that something must have been stuck.
  */
 import { during, lengthOf } from '../report/outages.js';
 import type { OneFaultOutage, Outage, RangeReport, ReportedFault } from '../report/reported-outages.js';
@@ -10,12 +10,12 @@ import { firstFew, type Check } from './check.js';
 
 const AWAY_MS_MAX = 10_000;
 
-/** Those of a range's outages during which most replicas of its shard were well. */
+/** The range's outages during which a majority of its shard's replicas was healthy. */
 export function owedOutages({ outages }: Pick<RangeReport, 'outages'>): Outage[] {
   return outages.filter(({ hurt, replicas }) => hurt * 2 < replicas);
 }
 
-/** The longest of all owed outages that have a moment in common with just one fault; null: there is none. */
+/** The longest result of `owedOutages` that overlaps exactly one fault, or null if there is none. */
 export function longestOfOneFault(
   ranges: readonly Pick<RangeReport, 'outages'>[],
   faults: readonly ReportedFault[],

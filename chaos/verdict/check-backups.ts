@@ -1,8 +1,9 @@
 /**
- * A backup or a point in time is one atomic read of every key, which takes effect while its command takes the cut. So a restored cluster
- * must pass an audit of the bank, and fit as one more transaction into the history of the workload `append`: an effect without its cause
- * is a cycle there. Each other key, present or absent, becomes a read in that key's history, which must stay linearizable. Keys that had
- * a time to live are left out: they may have expired before they were restored.
+ * Checks restored backups and points in time. Each is an atomic read of every key that takes effect while its command
+ * takes the cut. A restored cluster must therefore pass a bank audit, and must fit into the `append` workload's history
+ * as one more transaction (an effect without its cause would form a cycle). Every other key, present or missing, is
+ * added as a read to that key's history, which must remain linearizable. Keys with a TTL are skipped, because they may
+ * have expired before the restore.
  */
 import { checkHistory } from '../history/check-history.js';
 import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
@@ -20,7 +21,7 @@ export interface RestoredCut {
   readonly returnNs: number;
   /** Strings and lists. */
   readonly values: ReadonlyMap<string, string | readonly string[]>;
-  /** Otherwise `values` has only the keys of the workloads `bank`, `append` and `transaction`. */
+  /** If false, `values` only has the keys of the `bank`, `append` and `transaction` workloads. */
   readonly isComplete: boolean;
 }
 
@@ -28,7 +29,7 @@ export interface BackupFindings {
   readonly made: number;
   /** Runs of `backup create` that were killed, or gave up. */
   readonly unfinished: number;
-  /** In the archive. */
+  /** The number of cuts in the archive. */
   readonly cuts: number;
   /** Every backup, and some of the archive's cuts. */
   readonly restored: readonly RestoredCut[];
@@ -108,7 +109,7 @@ function readAllOf(
   return { steps, status: 'ok', callNs, returnNs, label: name };
 }
 
-/** Clients of the history have positive numbers. */
+/** The history's real clients have positive numbers. */
 function readOf(key: string, { callNs, returnNs, values }: RestoredCut, number: number): RecordedOperation {
   const client = -1 - number;
   return {

@@ -1,11 +1,14 @@
-/** The workload `bank`: money and coins only move, so every audit finds the opening total, and each coin once. */
+/**
+ * Checks the `bank` workload. Money and coins are only moved, so every audit must find the initial total, and each coin
+ * exactly once.
+ */
 import { firstFew, type Check } from './check.js';
 
 const ACCOUNTS = 5;
 export const OPENING_BALANCE = 1_000;
 const TOTAL = ACCOUNTS * OPENING_BALANCE;
 export const COINS = ['a', 'b', 'c'];
-/** Lists. There are so few coins that purses are often empty, and RENAMENX can move a whole one. */
+/** Purses are lists. There are so few coins that purses are often empty, which lets RENAMENX move a whole purse. */
 export const PURSE_KEYS = 'bank:purse:';
 
 export interface Branch {

@@ -1,15 +1,15 @@
 /**
- * What is left on the disks of nodes that were stopped: replicas that the cluster knows to be there, with their
- * checkpoints, and nothing half written.
+ * Checks the disks of stopped nodes. They must contain only the replicas that the cluster expects there and their
+ * checkpoints, with no partly written files.
  */
 import type { ClusterResponse } from '../../src/ports/index.js';
 import { firstFew, type Check } from './check.js';
 
 export interface DiskContents {
   readonly node: number;
-  /** In the log. */
+  /** The replicas in the log. */
   readonly replicas: readonly { readonly group: number; readonly replica: number }[];
-  /** Below `checkpoints`, as `gGROUP/NAME`. */
+  /** The files in `checkpoints`, as `gGROUP/NAME`. */
   readonly files: readonly string[];
 }
 

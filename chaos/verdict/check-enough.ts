@@ -1,6 +1,7 @@
 /**
- * Whether clients got enough done for the run to say something. What the harness asks on its own account (chaos/clients/pulse.ts,
- * chaos/clients/impatient-reader.ts) doesn't count, and each workload has to have its share: one that is always refused proves nothing.
+ * Checks that clients completed enough operations for the run to be meaningful. The harness's own requests
+ * (chaos/clients/pulse.ts, chaos/clients/impatient-reader.ts) don't count. Each workload must reach its own minimum,
+ * because a workload whose requests are always rejected proves nothing.
  */
 import type { RecordedOperation } from '../history/history-record.js';
 import { workloadOf, type ClientWorkload } from '../clients/workloads.js';
@@ -8,22 +9,22 @@ import type { Evidence } from '../evidence.js';
 import type { Check } from './check.js';
 
 const PER_SECOND_MIN = 100;
-/** Of each workload. */
+/** The minimum for each workload. */
 const SHARE_MIN = 5;
-/** Of large values, which are asked for seldom. */
+/** The minimum for large values, which are requested rarely. */
 const LARGE_SHARE_MIN = 0.05;
 
-/** Each second. */
+/** Per second. */
 const NEAR_HITS_MIN = 10;
 const WATCH_EVENTS_MIN = 1;
 const DELIVERIES_MIN = 1;
-/** Of each kind of request in the workloads `bank` and `append`. */
+/** The minimum for each kind of request in the `bank` and `append` workloads. */
 const TRANSACTIONS_MIN = 1 / 30;
 
 export interface WatchedCounts {
-  /** Those that relied on the watch; null: the run has no near caches. */
+  /** Near cache hits that relied on the watch. Null if the run has no near caches. */
   readonly nearHits: number | null;
-  /** Without `resync`. */
+  /** Excludes `resync` events. */
   readonly events: number;
   /** Jobs that were delivered, for each kind of queue. */
   readonly deliveries?: readonly number[];
@@ -48,7 +49,7 @@ export function watchedCounts({
   };
 }
 
-/** Acknowledged operations a second, by workload. */
+/** Acknowledged operations per second, by workload. */
 function ratesOf(
   operations: readonly RecordedOperation[],
   workloads: readonly ClientWorkload[],

@@ -1,4 +1,4 @@
-/** What readers of the change feeds found. Feeds that nobody read to the end, or compared, prove nothing. */
+/** Checks the change feed readers' findings. A feed that was never read to the end and compared proves nothing. */
 import type { FeedFindings } from '../feeds/feed-readers.js';
 import { firstFew, type Check } from './check.js';
 

@@ -1,4 +1,7 @@
-/** Splits, merges and moved boundaries may be aborted, but a run in which they all are says nothing about them. */
+/**
+ * Checks that some hand-overs completed. Splits, merges and boundary moves may be aborted, but a run that aborts all of
+ * them hasn't tested them.
+ */
 import { isHandOverFault } from '../cluster/hand-overs.js';
 import { during } from '../report/outages.js';
 import { hurtsNode, type ReportedFault } from '../report/reported-outages.js';

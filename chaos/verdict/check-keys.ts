@@ -1,6 +1,6 @@
 /**
- * Every key's history, by the checker of the simulator, and how many acknowledged operations that covers: those of a key
- * whose search gave up count as not checked.
+ * Checks every key's history with the simulator's checker, and counts the acknowledged operations that were covered. If
+ * the search gives up on a key, its operations count as unchecked.
  */
 import { checkHistory } from '../history/check-history.js';
 import type { ExpiryBounds } from '../history/check-key-model.js';

@@ -1,4 +1,7 @@
-/** Once the cluster is healed and the clients have stopped, nothing may be left of any transaction across shards. */
+/**
+ * Checks that no cross-shard transaction leaves anything behind once the cluster is healed and the clients have
+ * stopped.
+ */
 import type { ReplicaStatus } from '../../src/node/api.js';
 import { firstFew, type Check } from './check.js';
 
@@ -7,7 +10,7 @@ interface Seen {
   readonly replicas: readonly Pick<ReplicaStatus, 'group' | 'transactions'>[];
 }
 
-/** In words. A transaction that a leader is about to resolve shows too: ask again. */
+/** Describes the leftovers. These include transactions that a leader is about to resolve, so callers should retry. */
 export function findLocks(nodes: readonly Seen[]): string[] {
   return nodes.flatMap(({ nodeId, replicas }) =>
     replicas.flatMap(({ group, transactions: { prepared, commits } = { prepared: 0, commits: 0 } }) =>

@@ -1,4 +1,7 @@
-/** No read through a near cache may return a count that had been replaced for longer than the bound when the read was called. */
+/**
+ * Checks near cache staleness. A read must not return a count that was replaced more than the staleness bound before
+ * the read was called.
+ */
 import { MAX_STALE_MS, type NearFindings } from '../clients/near-clients.js';
 import { firstFew, type Check } from './check.js';
 
@@ -10,7 +13,7 @@ export function checkNear({ writes, reads }: NearFindings): Check {
     replacedMs.set(key, times);
     while (returnMs !== null && times.length < count) times.push(returnMs);
   }
-  // A set without an answer may take effect at any time, also after later ones.
+  // A set that got no reply may take effect at any time, even after later sets.
   const inDoubt = new Set(
     writes.flatMap(({ key, count, way, returnMs }) =>
       returnMs === null && way === 'set' ? [`${key} ${count}`] : [],

@@ -27,7 +27,7 @@ export interface QueueFindings {
   readonly delivered: string[];
   /** Blocking commands whose connection broke before the reply. */
   interruptedTakes: number;
-  /** Errors of blocking commands, which wait through any outage, and unexpected errors of pushes. */
+  /** Errors from blocking commands, which should wait out any outage, and unexpected errors from pushes. */
   readonly errors: string[];
   /** The jobs that are still in the queues at the end. */
   waiting: readonly string[];

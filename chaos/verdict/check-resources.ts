@@ -1,13 +1,14 @@
 /**
- * Memory and file handles of the server processes, as `/proc` told them each second. Memory: the bound that `memory.max`
- * promises (docs/decisions/0011-budgets.md). Handles: less than what a process may open by default, 1,024; and once all
- * clients are gone, hardly more connections than before they came, since what leaks a little leaks for ever.
+ * Checks the servers' memory and file handles, sampled from `/proc` every second. Memory must stay within the bound
+ * that `memory.max` guarantees (docs/decisions/0011-budgets.md). Handles must stay below the default process limit of
+ * 1,024. After all clients disconnect, a node may have only slightly more connections than before they connected,
+ * because even a small leak grows without bound.
  */
 import { firstFew, type Check } from './check.js';
 
 const MIB = 1024 * 1024;
 const HANDLES_MAX = 1_000;
-/** Connections that nodes and administrators may have opened among themselves since. */
+/** An allowance for connections that nodes and administrators may have opened in the meantime. */
 const SOCKETS_MORE_MAX = 32;
 
 export interface Usage {
@@ -32,7 +33,7 @@ export function checkMemory(usage: readonly Usage[], memoryMaxBytes: number): Ch
   return { name: 'memory', holds: `no node took more than ${worst}`, problems };
 }
 
-/** `sockets`: of each node before the first client came, and after the last one left. */
+/** `sockets` has each node's count before the first client connected and after the last client disconnected. */
 export function checkHandles(
   usage: readonly Usage[],
   sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[],
@@ -53,7 +54,7 @@ export function checkHandles(
   };
 }
 
-/** The worst sample of each node, where it is above the bound. No sample at all is a problem, too. */
+/** Reports each node's worst sample if it exceeds the bound. Having no samples is also a failure. */
 function judge(
   usage: readonly Usage[],
   figureOf: (usage: Usage) => number,

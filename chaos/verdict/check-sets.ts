@@ -1,12 +1,16 @@
 /**
- * The `set` workload: each member is a key of its own that one client counted up once. In the end every acknowledged
- * member stands at 1, none above, and nobody is there who was never added. A member whose outcome is unknown may be there;
- * one that was refused may not. Where the cluster evicts, a member may be missing whose eviction is on record.
+ * Checks the `set` workload. Each member is a separate key that one client incremented once. At the end, every
+ * acknowledged member must equal 1, no member may exceed 1, and no member may exist that was never added. A member with
+ * an unknown outcome may exist, but a rejected member must not. If the cluster evicts keys, a member may be missing if
+ * its eviction was recorded.
  */
 import type { HistoryStatus } from '../history/history-record.js';
 import { firstFew, type Check } from './check.js';
 
-/** `added`: by key, what its client was told. `found`: every member that the cluster lists, with its count. */
+/**
+ * `added` maps each key to the status that its client received. `found` has every member that the cluster lists, with
+ * its count.
+ */
 export function checkSets(
   added: ReadonlyMap<string, HistoryStatus>,
   found: ReadonlyMap<string, string>,

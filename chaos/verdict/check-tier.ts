@@ -1,11 +1,14 @@
-/** A run with a cold tier says nothing of it unless keys went to disk, were read there, and came back. */
+/**
+ * Checks that a run exercised the cold tier: keys must have moved to disk, been read from disk, and moved back to
+ * memory.
+ */
 import { sumOfMetric } from '../processes/parse-metrics.js';
 import type { Check } from './check.js';
 
-/** The rule for all keys: each shard has memory for a handful. */
+/** The rule for all keys. Each shard only has enough memory for a few keys. */
 export const TIER_RULE = 'max-memory=8kb max-disk=16gb';
 
-/** `pages` are the nodes' metrics at the end, which count from the last start of each. */
+/** `pages` are the nodes' final metrics, which count from each node's last start. */
 export function checkTier(pages: readonly string[]): Check {
   const sum = (name: string): number =>
     pages.reduce((total, page) => total + (sumOfMetric(page, `quorate_cold_${name}`) ?? 0), 0);

@@ -1,6 +1,7 @@
 /**
- * A watch reports each acknowledged write once. The writes of a shard come in order, and so do those of a key that moves from shard to
- * shard. Only `resync` excuses a gap: that of the write's shard, or of one that took over its key before the watch reported it again.
+ * Checks that a watch reports each acknowledged write once. Writes must arrive in order for each shard, and for each
+ * key that moves between shards. A gap is only allowed with a `resync` of the write's shard, or of a shard that took
+ * over the key before the watch reported that key again.
  */
 import type { WatchedChange, WatchedWrite, WatchFindings } from '../clients/key-watcher.js';
 import type { Span } from '../report/outages.js';

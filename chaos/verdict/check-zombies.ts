@@ -1,7 +1,7 @@
 /**
- * What no node may still believe a while after everything was healed: that it leads a shard which another leads, or that it has
- * a replica which is no member any more, or whose shard was retired. And the coordinator's own group, which holds no items that `shard verify` could
- * compare: its replicas must be alike as well.
+ * Checks for outdated state that remains a while after all faults are healed. No node may still act as leader of a
+ * shard that another node leads, or keep a replica that was removed or whose shard was retired. The meta group's
+ * replicas must also match. They are checked here because they hold no items for `shard verify` to compare.
  */
 import { META_GROUP } from '../../src/base/index.js';
 import type { NodeStatus } from '../../src/node/api.js';
@@ -9,7 +9,10 @@ import type { ClusterResponse } from '../../src/ports/index.js';
 
 type Seen = Pick<NodeStatus, 'nodeId' | 'replicas'>;
 
-/** In words. Some of it may be true for a moment, while a leadership or a replica moves: ask again. */
+/**
+ * Describes the outdated state. Some findings are transient while a leadership or a replica moves, so callers should
+ * retry.
+ */
 export function findZombies(
   nodes: readonly Seen[],
   shards: readonly Pick<ClusterResponse['shards'][number], 'id' | 'replicas'>[],

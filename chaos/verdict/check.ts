@@ -1,12 +1,12 @@
-/** What one checker found. A run passed when no checker has a problem. */
+/** The result of one checker. A run passes if no checker reports a problem. */
 export interface Check {
   readonly name: string;
-  /** What holds when there are no problems, with the figures that it was seen by. */
+  /** The property that holds if there are no problems, with supporting numbers. */
   readonly holds: string;
   readonly problems: readonly string[];
 }
 
-/** Of many problems alike, the first few and how many more there are. */
+/** Shortens a long list of similar problems to the first few and a count of the rest. */
 export function firstFew(problems: readonly string[], countMax = 5): string[] {
   if (problems.length <= countMax) return [...problems];
   return [...problems.slice(0, countMax), `and ${problems.length - countMax} more`];

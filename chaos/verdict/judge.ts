@@ -1,4 +1,4 @@
-/** All that a chaos run has to prove, each by a checker of its own. */
+/** Runs a separate checker for each property that a chaos run must verify. */
 import type { PlanInfo } from '../../src/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
@@ -25,7 +25,7 @@ import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
 import { checkWatch } from './check-watch.js';
 
-/** What could not be looked at has no check of its own; `course` says why, and fails. */
+/** A check is omitted if its evidence couldn't be collected. The `course` check then fails and explains why. */
 export function judge(run: Evidence): Check[] {
   const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
   const checks = [
@@ -72,7 +72,7 @@ export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
 /** The clocks of other machines may differ, and the user may be changing them. */
 const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
 
-/** The checks that can be made of a cluster that somebody else runs. */
+/** The checks that are possible against an existing cluster. */
 export function judgeFromOutside(run: Evidence): Check[] {
   const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
   const counts = { ...watchedCounts(run), nearHits: null };
@@ -96,7 +96,7 @@ function checkWatchOf(findings: WatchFindings, { watch }: Pick<Evidence, 'watch'
   );
 }
 
-/** An eviction is checked as an acknowledged deletion is. */
+/** An eviction is checked like an acknowledged deletion. */
 function withEvictions({
   history,
   evictions,
@@ -107,7 +107,7 @@ function withEvictions({
   };
 }
 
-/** What was evicted wrongly shows in the histories of keys. A run without evictions says nothing of them. */
+/** Incorrect evictions show up in the key histories. This checks that the run had any evictions at all. */
 export function checkEvictions({ evictions }: Pick<Evidence, 'evictions'>): Check {
   return {
     name: 'evictions',
@@ -146,7 +146,7 @@ export function checkPlans(plans: readonly PlanInfo[]): Check {
   };
 }
 
-/** A fault that failed half-way has no end: a node that did not come back, for example. */
+/** A fault that failed partway has no end time, for example if a node didn't come back. */
 export function checkCourse({ faults, mishaps }: Pick<Evidence, 'faults' | 'mishaps'>): Check {
   const endless = faults.filter(({ untilMs }) => untilMs === 0);
   return {

@@ -1,4 +1,7 @@
-/** Reads the data folder of a node that was stopped, as its next start would: which replicas the log has, and the checkpoints. */
+/**
+ * Reads a stopped node's data directory as its next start would, and returns the replicas in the log and the
+ * checkpoints.
+ */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
