@@ -1,4 +1,4 @@
-/** Goal: where a read goes that says how fresh it must be, and that nothing of its order or its answer is lost there. */
+/** Goal: check how reads with a consistency level are routed, and that they keep their order and their replies. */
 import { Consistency } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
@@ -16,7 +16,7 @@ function read(node: GatewayNode, sink: RecordingSink, token: number, flags: numb
   node.submit(sink, token, getCommand('a'), withinMs, 0, flags);
 }
 
-test('E8 reads that any replica may answer stay at the node that has one; the others go to the leader', () => {
+test('E8 reads that any replica may serve stay on a node with a replica; other reads go to the leader', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.follower);
   read(here, sink, 2, readFlags(Consistency.stale, 500));
@@ -36,7 +36,7 @@ test('E8 reads that any replica may answer stay at the node that has one; the ot
   expect(sink.unanswered.total).toBe(0);
 });
 
-test('without a replica that could answer they go to the leader', () => {
+test('reads go to the leader if no local replica can serve them', () => {
   const { w, here, sink } = world();
   here.replica(1).servesAnyReads = false; // suspect, or its state is being replaced
   read(here, sink, 1, Consistency.follower);
@@ -47,7 +47,7 @@ test('without a replica that could answer they go to the leader', () => {
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('E107 a read behind a write of its own connection goes the way of the write, and sees it', () => {
+test('E107 a read that follows a write on the same connection takes the write’s route, and sees the write', () => {
   const { w, here, sink } = world();
   here.submit(sink, 1, setCommand('a', '1'));
   read(here, sink, 2, Consistency.follower);
@@ -64,7 +64,7 @@ test('E107 a read behind a write of its own connection goes the way of the write
   ]);
 });
 
-test('a read that the replica here can’t answer goes to the leader once, and another connection’s commands with it', () => {
+test('a read that the local replica can’t serve goes to the leader once, along with another connection’s commands', () => {
   const { w, here, sink } = world();
   const other = new RecordingSink();
   here.submit(other, 1, setCommand('b', '1'));
@@ -80,7 +80,7 @@ test('a read that the replica here can’t answer goes to the leader once, and a
   expect([...other.lines, ...sink.lines]).toEqual(['1: ok', '1: ok']);
 });
 
-test('it waits for a leader while none is known, and is told by its deadline', () => {
+test('a read waits while no leader is known, and fails by its deadline', () => {
   const { w, here, sink } = world();
   here.replica(1).leaderNode = 0;
   here.hints.update(1, 2, 1, 0);
@@ -95,18 +95,18 @@ test('it waits for a leader while none is known, and is told by its deadline', (
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('TOO_STALE is the caller’s to hear, and so is a deadline that passes at the replica here', () => {
+test('TOO_STALE is returned to the caller, and so is a timeout at the local replica', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, readFlags(Consistency.stale, 500));
   here.replica(1).refuse('TOO_STALE', 0);
   read(here, sink, 2, readFlags(Consistency.stale, 500), 100);
   w.run(200);
   expect(sink.lines).toEqual(['1: TOO_STALE', '2: DEADLINE_EXCEEDED']);
-  here.replica(1).ok(); // too late: nobody listens
+  here.replica(1).ok(); // too late, the caller is gone
   expect(sink.take()).toHaveLength(2);
 });
 
-test('a connection that closes forgets reads at the replica here, and the shard’s way is free', () => {
+test('closing a connection drops its reads at the local replica, and unblocks the shard’s route', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.follower);
   here.gateway.forget(sink);
@@ -117,7 +117,7 @@ test('a connection that closes forgets reads at the replica here, and the shard�
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1']);
 });
 
-test('E7 QUORUM stays so over a hop: no lease of the leader’s node will do', () => {
+test('E7 a forwarded QUORUM read stays a QUORUM read, and never uses the leader’s lease', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.quorum);
   read(here, sink, 2, Consistency.lease);
@@ -130,7 +130,7 @@ test('E7 QUORUM stays so over a hop: no lease of the leader’s node will do', (
   ).toEqual([Consistency.quorum, Consistency.linearizable]);
 });
 
-test('at the leader they keep their place among its commands', () => {
+test('on the leader, these reads stay in order with other commands', () => {
   const { w, sink } = world();
   const leader = w.node(2);
   read(leader, sink, 1, readFlags(Consistency.stale, 500));

@@ -1,7 +1,7 @@
 /**
- * Goal: a front end never has a write applied twice. Method: every way in which a write's outcome can become unknown, with
- * a new leader that would gladly take the write again: it is only asked what became of the first attempt; then the
- * same with refusals, which must be tried again, once.
+ * Goal: a gateway never causes a write to be applied twice. Method: make a write's outcome unknown in every possible
+ * way, and elect a new leader that would accept the write again. That leader must only be asked for the first attempt's
+ * outcome. Then do the same with rejections, which must be retried exactly once.
  */
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ERROR_REASONS, type ErrorReason } from '../../../src/base/index.js';
@@ -17,9 +17,9 @@ const FOR_EVER_MS = 20_000;
 interface Scene {
   readonly w: GatewayWorld;
   readonly sink: RecordingSink;
-  /** How often any replica was handed the write, in all. */
+  /** The total number of times that the write was passed to any replica. */
   readonly handed: () => number;
-  /** The command that was handed over last. */
+  /** The command that was most recently passed to a replica. */
   readonly handedBytes: () => Uint8Array;
 }
 
@@ -42,7 +42,7 @@ function scene(leader: number): Scene {
   return { w, sink, handed: () => count, handedBytes: () => last };
 }
 
-/** Another node leads from now on, everybody knows it, and time goes by. */
+/** Makes another node the leader, notifies all nodes, and advances time. */
 function newLeader({ w }: Scene): void {
   w.lead(1, 3, 2);
   w.run(FOR_EVER_MS);
@@ -64,14 +64,14 @@ describe.each([
     expect(s.handed()).toBe(1);
   });
 
-  it('a write that is never answered is unknown by its deadline', () => {
+  it('a write that is never answered gets an unknown outcome by its deadline', () => {
     const s = scene(leader);
     newLeader(s);
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
     expect(s.handed()).toBe(leader === 1 ? 1 : 2);
   });
 
-  it('a write that was refused before the append is sent to the next leader, once', () => {
+  it('a write that was rejected before the append is sent to the next leader, once', () => {
     const s = scene(leader);
     s.w.lead(1, 3, 2);
     s.w.node(leader).replica(1).refuse('NOT_LEADER', 3);
@@ -83,7 +83,7 @@ describe.each([
     expect(s.handed()).toBe(2);
   });
 
-  it('a write whose answer comes after its caller was told is not sent again, and told once', () => {
+  it('a write whose reply arrives after the caller was answered is not resent, and is answered only once', () => {
     const s = scene(leader);
     s.w.run(6000);
     s.w.node(leader).replica(1).ok();
@@ -93,7 +93,7 @@ describe.each([
   });
 });
 
-test('E69 a write that was refused where it was forwarded goes without the node’s session where this node leads by then', () => {
+test('E69 a forwarded write that was rejected is retried without the node’s session if this node is now the leader', () => {
   const s = scene(2);
   expect(sessionOf(s.handedBytes())).not.toBeNull();
   s.w.lead(1, 1, 2);
@@ -106,7 +106,7 @@ test('E69 a write that was refused where it was forwarded goes without the node�
   expect(s.sink.lines).toEqual(['1: ok']);
 });
 
-/** Node 3 leads from now on, and gets what is sent again. */
+/** Makes node 3 the leader, so that it receives the retries. */
 function moved({ w }: Scene): FakeReplica {
   w.lead(1, 3, 2);
   w.run(1500);
@@ -141,15 +141,18 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.handed()).toBe(2);
   });
 
-  it.each(lost)('%s is unknown, not refused, when nobody takes it any more', (_, lose) => {
-    const s = scene(2);
-    lose(s);
-    moved(s).refuse('OUT_OF_MEMORY');
-    s.w.run(FOR_EVER_MS);
-    expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
-  });
+  it.each(lost)(
+    '%s has an unknown outcome, and is not rejected, when no node accepts the retry',
+    (_, lose) => {
+      const s = scene(2);
+      lose(s);
+      moved(s).refuse('OUT_OF_MEMORY');
+      s.w.run(FOR_EVER_MS);
+      expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
+    },
+  );
 
-  it.each(lost)('%s is unknown by its deadline, when nobody leads', (_, lose) => {
+  it.each(lost)('%s gets an unknown outcome by its deadline when there is no leader', (_, lose) => {
     const s = scene(2);
     lose(s);
     for (const node of s.w.nodes) {
@@ -180,7 +183,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok']);
   });
 
-  it('E203 that never ran is refused if a later one of its connection has', () => {
+  it('E203 that never ran is rejected if a later write on its connection has run', () => {
     const s = scene(2);
     s.w.node(1).submit(s.sink, 2, WRITE, 5000);
     s.w.run(10);
@@ -192,7 +195,7 @@ describe('E69 E117 a forwarded write', () => {
     expect([s.sink.lines, next.texts()]).toEqual([['2: ok', '1: UNAVAILABLE'], []]);
   });
 
-  it('whose session has ended gets a new one, dated by the time of the shard', () => {
+  it('whose session has expired gets a new one, timestamped with the shard’s time', () => {
     const s = scene(2);
     s.w.node(2).replica(1).answer(Tag.error, KvError.sessionExpired, 0, 0, 0, 0, 0, 1, 0, 0);
     s.w.run(200);
@@ -202,7 +205,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: ok']);
   });
 
-  it('goes without a session only on the shard that has no room', () => {
+  it('is sent without a session only to the shard that has no capacity for one', () => {
     const s = scene(2);
     const identity = sessionOf(s.handedBytes())?.replace(/\/1$/, '');
     const leader = s.w.node(2);
@@ -223,7 +226,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(sessionOn(1, 0)).toBe(`${identity}/2`);
   });
 
-  it('whose session ended before it was sent again is unknown', () => {
+  it('whose session expired before the retry has an unknown outcome', () => {
     const s = scene(2);
     s.w.peers.cut(1, 2);
     moved(s).answer(Tag.error, KvError.sessionExpired);
@@ -232,7 +235,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.handed()).toBe(2);
   });
 
-  it('tells what its connection still waits for, so that nothing else is kept', () => {
+  it('reports which replies its connection still needs, so that no others are kept', () => {
     const s = scene(2);
     const lowest = (): number =>
       new SessionFieldsSlot().read(new ByteReader(s.handedBytes(), 4)).lowestUnanswered;
@@ -249,7 +252,7 @@ describe('E69 E117 a forwarded write', () => {
 });
 
 describe('E117 a forwarded write', () => {
-  it('that never left, for want of a link, is sent once there is a leader with one', () => {
+  it('that was never sent because there was no link is sent once a leader is reachable', () => {
     const w = new GatewayWorld(3);
     let count = 0;
     for (const node of w.nodes) node.replica(1).onHanded = () => count++;
@@ -269,7 +272,7 @@ describe('E117 a forwarded write', () => {
   });
 });
 
-test('E70 a leader hint that leads in a circle ends in one definite error, and no node runs the write', () => {
+test('E70 circular leader hints end in one definite error, and no node runs the write', () => {
   const w = new GatewayWorld(3);
   let count = 0;
   for (const [at, node] of w.nodes.entries()) {

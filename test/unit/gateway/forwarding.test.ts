@@ -1,4 +1,4 @@
-/** Gateway and forward server of several nodes, wired over the codec and links that break. */
+/** The gateways and forward servers of several nodes, connected through the codec by links that can break. */
 import { expect, test } from 'vitest';
 import { ENCODED_COMMAND_BYTES_MAX, encodeUtf8 } from '../../../src/base/index.js';
 import { decodeForwardFrame, ForwardRequestWriter, type ForwardVisitor } from '../../../src/codec/index.js';
@@ -75,7 +75,7 @@ test('commands of a turn share a frame to the leader’s node, and answers come 
   expect(w.peers.frames.filter((frame) => frame.from === 2)).toHaveLength(1);
 });
 
-test('the leader’s node is told what a connection has pending: reads in the log, writes behind reads', () => {
+test('the leader’s node learns what a connection has pending: reads in the log, and writes that follow reads', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
@@ -95,7 +95,7 @@ test('the leader’s node is told what a connection has pending: reads in the lo
   ]);
 });
 
-test('E71 crossed replies: answers in any order reach the command that each belongs to', () => {
+test('E71 out-of-order replies reach the right commands', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sinks = Array.from({ length: 100 }, () => new RecordingSink());
@@ -114,7 +114,7 @@ test('E71 crossed replies: answers in any order reach the command that each belo
   for (const [i, sink] of sinks.entries()) expect(sink.lines).toEqual([`${i}: "set k${i}=${i}"`]);
 });
 
-test('E71 a refusal in the middle of a pipeline is tried again, the others keep their answers', () => {
+test('E71 a command rejected in the middle of a pipeline is retried, and the others keep their replies', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sinks = [new RecordingSink(), new RecordingSink(), new RecordingSink()];
@@ -131,7 +131,7 @@ test('E71 a refusal in the middle of a pipeline is tried again, the others keep 
   expect(sinks.map((sink) => sink.lines)).toEqual([['0: ok'], ['1: ok'], ['2: ok']]);
 });
 
-test('E70 what is not led here is refused with a hint, never forwarded', () => {
+test('E70 a forwarded command for a shard that is led elsewhere is rejected with a hint, never forwarded again', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 3, 1);
   requestTo(w, 2, 1, 1, 1000, set('a', 1));
@@ -143,7 +143,7 @@ test('E70 what is not led here is refused with a hint, never forwarded', () => {
   expect(w.node(3).replica(1).handed).toEqual([]);
 });
 
-test('E70 two nodes that take each other for the leader: an error by the deadline, and nothing runs', () => {
+test('E70 if two nodes each think the other is the leader, the command fails by its deadline and never runs', () => {
   const w = new GatewayWorld(2);
   for (const [id, other] of [
     [1, 2],
@@ -160,11 +160,11 @@ test('E70 two nodes that take each other for the leader: an error by the deadlin
   expect(sink.lines[0]).toMatch(/^1: (NOT_LEADER|SHARD_LEADER_UNKNOWN|UNAVAILABLE|OUTCOME_UNKNOWN)$/);
   expect(w.node(1).replica(1).handed).toEqual([]);
   expect(w.node(2).replica(1).handed).toEqual([]);
-  // It asks now and then, and does not send the command round and round.
+  // The gateway retries occasionally instead of sending the command in a loop.
   expect(w.peers.frames.length).toBeLessThan(100);
 });
 
-test('E70 a request that was passed on too often, or is too late, or is no command, is refused', () => {
+test('E70 a request that has too many hops, has expired or isn’t a command is rejected', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   requestTo(w, 2, 1, 4, 1000, set('a', 1));
@@ -179,7 +179,7 @@ test('E70 a request that was passed on too often, or is too late, or is no comma
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1']);
 });
 
-test('a forwarded write is refused where the disk is nearly full, a read is not', () => {
+test('a node with a nearly full disk rejects forwarded writes, but not reads', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.node(2).refusal = 'DISK_FULL';
@@ -191,7 +191,7 @@ test('a forwarded write is refused where the disk is nearly full, a read is not'
   expect(sink.lines).toEqual(['2: DISK_FULL']);
 });
 
-test('H7 a leader that knows of a restore refuses the commands of a node that does not know of it yet', () => {
+test('H7 a leader that knows about a restore rejects commands from a node that doesn’t know about it yet', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.node(2).isRestoring = true;
@@ -203,7 +203,7 @@ test('H7 a leader that knows of a restore refuses the commands of a node that do
   expect(sink.lines).toEqual(['1: RESTORING', '2: RESTORING']);
 });
 
-test('E101 peers’ commands without an answer are bounded in bytes: past it OVERLOADED', () => {
+test('E101 pending commands from peers are limited in bytes, and rejected with OVERLOADED above the limit', () => {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
@@ -213,7 +213,7 @@ test('E101 peers’ commands without an answer are bounded in bytes: past it OVE
     w.run(2);
   }
   w.run(10);
-  // Nothing was answered: 64 MiB may wait there, 80 may not.
+  // Nothing was answered. The limit allows 64 MiB of pending commands, but not 80.
   expect(w.node(2).replica(1).handed.length).toBeLessThanOrEqual(64);
   expect(sink.lines.every((line) => line.endsWith('OVERLOADED'))).toBe(true);
   expect(sink.lines.length).toBeGreaterThanOrEqual(16);
@@ -296,7 +296,7 @@ test('without a link a command waits, and leaves once there is one', () => {
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('without a link to the end a write is refused for certain: it never left', () => {
+test('a write that finds no link before its deadline is definitely rejected, because it was never sent', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.peers.cut(1, 2);
@@ -312,7 +312,7 @@ test('nothing is answered inside a submit, also when it fills a frame that finds
   w.lead(1, 2, 1);
   w.peers.cut(1, 2);
   const sink = new RecordingSink();
-  // No time is left for them: refused, they have to be answered.
+  // Their deadline has already passed, so they must be answered as soon as they're rejected.
   for (let i = 0; i < 4097; i++) w.node(1).submit(sink, i, getCommand('a'), 0);
   w.run(100);
   expect(sink.lines).toHaveLength(4097);
@@ -338,7 +338,7 @@ test('E107 commands that fill more than one frame keep their order when the link
   expect(sink.lines).toHaveLength(count);
 });
 
-test('a stopped forward server refuses, and what it was handed is answered as its replicas say', () => {
+test('a stopped forward server rejects new commands, and still returns its replicas’ replies to earlier ones', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.node(2).server.stop();
@@ -347,7 +347,7 @@ test('a stopped forward server refuses, and what it was handed is answered as it
   expect(w.node(2).replica(1).handed).toEqual([]);
 });
 
-test('what was forwarded and not answered is counted, and forgotten in the end', () => {
+test('unanswered forwarded commands are counted, and eventually forgotten', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
@@ -363,20 +363,20 @@ test('what was forwarded and not answered is counted, and forgotten in the end',
   expect(pending()).toBe(1);
   w.run(400);
   expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
-  // Its memory is given back once no answer can matter; the timer runs while something waits.
+  // Its memory is released once no reply can matter. The timer only runs while a command is waiting.
   const other = new RecordingSink();
   w.node(1).submit(other, 2, set('a', 2), 4000);
   w.run(3500);
   expect(pending()).toBe(1);
 });
 
-test('E71 answers owed over a link that broke are never sent over the next one', () => {
+test('E71 replies that were pending on a broken link are never sent over the next link', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
   w.node(1).submit(sink, 1, set('a', 1));
   w.run(10);
-  // The asking node lives again, and its new life uses ids of its own; the serving one sees only the link break.
+  // The requesting node restarts, and the new process uses its own ids. The serving node only sees the link break.
   w.node(2).server.onLinkDown(1);
   const before = w.peers.frames.length;
   w.node(2).replica(1).ok();
@@ -384,7 +384,7 @@ test('E71 answers owed over a link that broke are never sent over the next one',
   expect(w.peers.frames.slice(before).filter((frame) => frame.from === 2)).toEqual([]);
 });
 
-test('a command too large for a link is refused, and is not forwarded', () => {
+test('a command too large for a link is rejected, and is not forwarded', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();

@@ -1,4 +1,4 @@
-/** Decision 0001: commands of a shard leave in the order they came, and a change of leader does not turn them round. */
+/** Decision 0001: a shard's commands are sent in arrival order, and a leader change doesn't reorder them. */
 import { expect, test } from 'vitest';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -7,14 +7,14 @@ function set(value: number): Uint8Array {
   return setCommand('a', String(value));
 }
 
-/** Three nodes; the test looks from node 1 at commands that go to 2 and 3. */
+/** Three nodes. The test submits commands on node 1, which forwards them to nodes 2 and 3. */
 function cluster(): { w: GatewayWorld; sink: RecordingSink } {
   const w = new GatewayWorld(3);
   w.lead(1, 2, 1);
   return { w, sink: new RecordingSink() };
 }
 
-test('E107 refused commands go to the new leader in their old order, before what came later', () => {
+test('E107 rejected commands go to the new leader in their original order, before later commands', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -28,7 +28,7 @@ test('E107 refused commands go to the new leader in their old order, before what
   old.refuse('NOT_LEADER', 3);
   old.refuse('NOT_LEADER', 3);
   w.run(50);
-  // One command is still out at the old leader: nothing leaves before it is answered.
+  // One command is still pending at the old leader, so nothing is sent until it's answered.
   expect(w.node(3).replica(1).texts()).toEqual([]);
   node.submit(sink, 5, getCommand('a'));
   old.refuse('NOT_LEADER', 3);
@@ -41,7 +41,7 @@ test('E107 refused commands go to the new leader in their old order, before what
   expect(sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok', '5: ok']);
 });
 
-test('E20 what an old leader refused goes to the new one as soon as its last answer is there, not at the timer', () => {
+test('E20 commands that the old leader rejected go to the new one right after its last reply, without waiting for the timer', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -52,7 +52,7 @@ test('E20 what an old leader refused goes to the new one as soon as its last ans
   w.run(30);
   w.lead(1, 3, 2);
   old.refuse('NOT_LEADER', 3);
-  // The gateway's timer fired last as this begins, and fires next in 10 ms.
+  // The gateway's timer has just fired, and fires again in 10 ms.
   w.run(5);
   expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'set a=2']);
 });
@@ -71,7 +71,7 @@ test('E107 a change of leader alone holds new commands back until the old leader
   expect(w.node(3).replica(1).texts()).toEqual(['set a=2']);
 });
 
-test('E107 a refused command that a later one has overtaken is refused to its caller', () => {
+test('E107 a rejected command is not retried if a later command has overtaken it', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -89,23 +89,23 @@ test('E107 a refused command that a later one has overtaken is refused to its ca
   expect(leader.texts()).toEqual([]);
 });
 
-test('E107 a refused command is refused to its caller also when the later one is answered after it', () => {
+test('E107 a rejected command is not retried even if the later command’s reply arrives after the rejection', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
   node.submit(sink, 2, set(2));
   w.run(10);
   const leader = w.node(2).replica(1);
-  // A leader that hands over refuses, the transfer fails, and the next command is taken again.
+  // The leader rejects a command during a transfer, the transfer fails, and the next command is accepted.
   leader.refuse('NOT_LEADER', 0);
   leader.ok();
   w.run(200);
-  // Running the first one now would leave the older value on top.
+  // Running the first command now would overwrite the newer value.
   expect(leader.texts()).toEqual([]);
   expect(sink.lines.sort()).toEqual(['1: UNAVAILABLE', '2: ok']);
 });
 
-test('E107 a refused command is not run behind a later one whose outcome is unknown', () => {
+test('E107 a rejected command is not run after a later one whose outcome is unknown', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -131,7 +131,7 @@ test.each([
       w.node(2).replica(1).fail('OUTCOME_UNKNOWN');
     },
   ],
-])('E107 a read is not asked again after a later write has run: %s', (_, lose) => {
+])('E107 a read is not retried after a later write has run: %s', (_, lose) => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, getCommand('a'));
@@ -148,7 +148,7 @@ test.each([
   expect(sink.lines).toEqual(['2: ok', '1: UNAVAILABLE']);
 });
 
-test('E107 an old leader that stays silent is given up after a second, and its late answers are dropped', () => {
+test('E107 a silent old leader is abandoned after a second, and its late replies are dropped', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -170,7 +170,7 @@ test('E107 an old leader that stays silent is given up after a second, and its l
   expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });
 
-test('E107 refused by the own replica, commands follow the leadership to another node', () => {
+test('E107 commands that the local replica rejects follow the leadership to another node', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 1, 1);
   const node = w.node(1);
@@ -185,7 +185,7 @@ test('E107 refused by the own replica, commands follow the leadership to another
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1', 'set a=2', 'set a=3']);
 });
 
-test('other shards go on while one is being re-routed', () => {
+test('other shards continue while one is being rerouted', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   w.lead(2, 1, 1);
@@ -198,7 +198,7 @@ test('other shards go on while one is being re-routed', () => {
   expect(node.replica(2).texts()).toEqual(['set a=2']);
 });
 
-test('a leader that refuses is not asked again at once, and is asked again later', () => {
+test('a leader that rejects a command is retried later, not immediately', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -221,7 +221,7 @@ test('a leader that refuses is not asked again at once, and is asked again later
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('a held command whose deadline is over does not leave with the others', () => {
+test('a held command whose deadline has passed is not sent with the others', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   const sink = new RecordingSink();
@@ -234,7 +234,7 @@ test('a held command whose deadline is over does not leave with the others', () 
   expect(sink.lines).toEqual(['1: SHARD_LEADER_UNKNOWN']);
 });
 
-test('E99 a command whose deadline is over is not sent any more, also when a leader is found just then', () => {
+test('E99 a command whose deadline has passed is not sent, even if a leader is found at that moment', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   const sink = new RecordingSink();

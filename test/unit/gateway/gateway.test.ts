@@ -1,4 +1,4 @@
-/** The gateway against replicas and peers that the test plays: one honest answer for each command, in time. */
+/** The gateway with fake replicas and peers. Each command must get exactly one accurate reply, on time. */
 import { expect, test } from 'vitest';
 import { ByteWriter, initialOwnership, NO_SLOTS } from '../../../src/base/index.js';
 import { encodeSetOwnership, Op, PartFlag } from '../../../src/kv/index.js';
@@ -7,7 +7,7 @@ import { GatewayWorld } from '../../support/loop/gateway.js';
 import { EMPTY_SHARD_MAP } from '../../../src/topology/index.js';
 import { step } from '../kv/transactions/part-requests.js';
 
-/** Answers may be this late: one round of looking after deadlines. */
+/** Replies may be late by one deadline sweep. */
 const SWEEP_MS = 50;
 
 test('a command goes to the local leader and its answer to its sink', () => {
@@ -25,7 +25,7 @@ test('a command goes to the local leader and its answer to its sink', () => {
   expect([sink.unanswered.ordered, sink.unanswered.reads]).toEqual([0, 0]);
 });
 
-test('a read behind pending writes of its sink rides in the log, a write behind reads says so', () => {
+test('a read that follows its sink’s pending writes goes through the log, and a write that follows reads is flagged', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -45,7 +45,7 @@ test('a read behind pending writes of its sink rides in the log, a write behind 
   ]);
 });
 
-test('what waits in one shard makes nothing of another wait: order is promised per shard', () => {
+test('a pending command in one shard does not delay other shards, since order is guaranteed per shard', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -68,7 +68,7 @@ test('what waits in one shard makes nothing of another wait: order is promised p
   ]);
 });
 
-test('without a map a command is refused as NOT_INITIALISED, after the call', () => {
+test('without a map, a command is rejected asynchronously with NOT_INITIALISED', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   node.map = EMPTY_SHARD_MAP;
@@ -90,7 +90,7 @@ test('slots and shards come from the map', () => {
   expect([gateway.shardOf(8191), gateway.shardOf(8192)]).toEqual([1, 2]);
 });
 
-test('E63 with the disk nearly full writes are refused, reads go on', () => {
+test('E63 with the disk nearly full, writes are rejected and reads continue', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -128,7 +128,7 @@ test('with the disk nearly full a hand-over can end, and a merged shard can be r
   expect(node.replica(1).texts()).toEqual([`op ${Op.setOwnership}`]);
 });
 
-test('E34 without a leader a command is held, and refused for certain at its deadline', () => {
+test('E34 without a leader, a command is held, and definitely rejected at its deadline', () => {
   const w = new GatewayWorld(2);
   const node = w.node(1);
   const sink = new RecordingSink();
@@ -143,7 +143,7 @@ test('E34 without a leader a command is held, and refused for certain at its dea
   expect(node.replica(1).texts()).toEqual([]);
 });
 
-test('E99 a write that was handed over and not answered is of unknown outcome, a read simply late', () => {
+test('E99 an unanswered write that was sent has an unknown outcome, while a read just times out', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -158,7 +158,7 @@ test('E99 a write that was handed over and not answered is of unknown outcome, a
   expect(sink.lines).toEqual([]);
 });
 
-test('a command that was held leaves when a leader is found', () => {
+test('a held command is sent when a leader is found', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   const sink = new RecordingSink();
@@ -171,7 +171,7 @@ test('a command that was held leaves when a leader is found', () => {
   expect(node.replica(1).texts()).toEqual(['set a=1', 'set a=2', 'set a=3']);
 });
 
-test('refusals that no other node could mend go to the caller at once', () => {
+test('rejections that a retry on another node can’t fix are returned to the caller immediately', () => {
   const w = new GatewayWorld(2);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -196,7 +196,7 @@ test('failures of unknown outcome are passed on and never tried again', () => {
   expect(node.replica(1).texts()).toEqual([]);
 });
 
-test('room ends at the limit of bytes in flight, and comes back with the answers', () => {
+test('capacity runs out at the limit on bytes in flight, and returns with the replies', () => {
   const w = new GatewayWorld(1, { inflightBytesMax: 1000 });
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -213,7 +213,7 @@ test('room ends at the limit of bytes in flight, and comes back with the answers
   expect(sink.lines).toHaveLength(sent);
 });
 
-test('a forgotten sink hears nothing more, and its room is given back', () => {
+test('a forgotten sink gets no more replies, and its capacity is released', () => {
   const w = new GatewayWorld(1, { inflightBytesMax: 100 });
   const node = w.node(1);
   const other = new RecordingSink();
@@ -233,7 +233,7 @@ test('a forgotten sink hears nothing more, and its room is given back', () => {
   expect(other.lines).toEqual(['2: ok']);
 });
 
-test('what a forgotten sink had held does not leave any more', () => {
+test('a forgotten sink’s held commands are never sent', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   const sink = new RecordingSink();
@@ -244,7 +244,7 @@ test('what a forgotten sink had held does not leave any more', () => {
   expect(node.replica(1).texts()).toEqual([]);
 });
 
-test('stopping answers everything at once: what was sent as a write is unknown, the rest was not run', () => {
+test('stopping answers everything immediately: sent writes have an unknown outcome, and the rest did not run', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -262,7 +262,7 @@ test('stopping answers everything at once: what was sent as a write is unknown, 
   expect(sink.lines).toEqual([]);
 });
 
-test('a sink may hand in the next command while it is being answered', () => {
+test('a sink may submit the next command from its reply callback', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);

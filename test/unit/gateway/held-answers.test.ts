@@ -6,7 +6,7 @@ import { GatewayWorld } from '../../support/loop/gateway.js';
 
 const MIB = 1024 * 1024;
 
-/** Counts answers: to tell every byte of 64 MiB of them takes half a minute. */
+/** Only counts the replies, because formatting 64 MiB of them takes half a minute. */
 class CountingSink extends RecordingSink {
   answers = 0;
   override onResult(): void {
@@ -14,7 +14,7 @@ class CountingSink extends RecordingSink {
   }
 }
 
-/** Node 1 asked `count` commands of node 2, which are handed over there. */
+/** Node 1 has forwarded `count` commands to node 2, which has passed them to its replica. */
 function asked<S extends RecordingSink>(count: number, sink: S): { w: GatewayWorld; sink: S } {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
@@ -54,7 +54,7 @@ test('held answers are not sent once their link is down', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('E101 a peer that takes no answers is refused new commands, and what is held for it is bounded', () => {
+test('E101 a peer that reads no replies has its new commands rejected, and its held replies are bounded', () => {
   const { w, sink } = asked(200, new CountingSink());
   const { handed } = w.node(2).replica(1);
   w.peers.fill(1);
@@ -76,7 +76,7 @@ test('E101 a peer that takes no answers is refused new commands, and what is hel
   expect(late.lines).toEqual(['1: OVERLOADED']);
   expect(sink.answers).toBeGreaterThanOrEqual(60);
   expect(sink.answers).toBeLessThanOrEqual(64);
-  // Drained, it serves again.
+  // Once the link has drained, the node serves commands again.
   w.node(1).submit(late, 2, getCommand('k'), 30_000);
   w.run(10);
   expect(handed.at(-1)?.text).toBe('get k');

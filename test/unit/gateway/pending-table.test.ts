@@ -22,7 +22,7 @@ test('an added command is held, and its columns are read back', () => {
   expect(table.stateOf(slot)).toBe(PendingState.held);
 });
 
-test('the handle of an answered command is dead, also when its slot is used again', () => {
+test('an answered command’s handle is invalid, even after its slot is reused', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
   const first = table.add(sink, 1, 1, WRITE, 0, 1, 1);
@@ -72,7 +72,7 @@ test('keeps the counters of sinks, of commands and of bytes', () => {
   expect([table.count, table.bytes]).toEqual([1, 30]);
 });
 
-test('freeing twice is an error of ours', () => {
+test('freeing twice is an internal error', () => {
   const table = new PendingTable();
   const slot = table.rowOf(table.add(new RecordingSink(), 1, 1, WRITE, 0, 1, 1));
   table.free(slot);
@@ -95,7 +95,7 @@ test('grows beyond its first size and keeps everything', () => {
   expect(table.full).toBe(false);
 });
 
-test('a read that rides in the log counts as a write of its sink, until it is answered', () => {
+test('a read that goes through the log counts as a write of its sink until it is answered', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
   const handles = Array.from({ length: 3000 }, (_, i) => table.add(sink, i, 1, 0, 0, i, 1));
@@ -109,7 +109,7 @@ test('a read that rides in the log counts as a write of its sink, until it is an
   expect([sink.unanswered.reads, sink.unanswered.ordered]).toEqual([1, 0]);
 });
 
-test('the slots of a sink are a list of its own, whatever is freed in between and however the table grows', () => {
+test('each sink keeps its own list of slots, regardless of frees and table growth', () => {
   const table = new PendingTable();
   const [mine, other] = [new RecordingSink(), new RecordingSink()];
   const handles: number[] = [];

@@ -1,6 +1,6 @@
 /**
- * Commands that find no room, and forwarded ones that get no answer in time, are counted one by one: each figure is as high as
- * the answers that clients got, whoever refused.
+ * Commands rejected for lack of capacity, and forwarded commands that time out, are counted individually. Each counter
+ * matches the replies that clients received, whichever component rejected the command.
  */
 import { Consistency, type Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
@@ -12,10 +12,10 @@ import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
 
 const MIB = 1024 * 1024;
-/** Commands that a gateway can remember. */
+/** The number of commands that a gateway can track. */
 const PLACES = 1 << 20;
 
-/** For answers too large to be told in words. */
+/** For replies that are too large to format as text. */
 class CountingSink extends RecordingSink {
   answers = 0;
   override onResult(): void {
@@ -33,7 +33,7 @@ function refusedOf(sink: RecordingSink): number {
   return sink.lines.filter((line) => line.includes('OVERLOADED')).length;
 }
 
-test('forwarded reads and writes without an answer in time are counted, and none that stayed here', () => {
+test('forwarded reads and writes that time out are counted, but local ones are not', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.lead(2, 1, 1);
@@ -49,7 +49,7 @@ test('forwarded reads and writes without an answer in time are counted, and none
   expect(countOf(w.node(1).metrics, 'forward_success_total')).toBe(1);
 });
 
-test('forwarded commands that a silent leader still owes when another one leads are counted, too', () => {
+test('forwarded commands that a silent leader leaves unanswered after a leader change are also counted', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 2, 1);
   const sinks = Array.from({ length: 4 }, () => new RecordingSink());
@@ -61,7 +61,7 @@ test('forwarded commands that a silent leader still owes when another one leads 
   expect(countOf(w.node(1).metrics, 'forward_timeouts_total')).toBe(4);
 });
 
-test('answers that a peer can not be given are counted one by one, not by their frames', () => {
+test('replies that cannot be delivered to a peer are counted individually, not per frame', () => {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
   const sink = new CountingSink();
@@ -71,7 +71,7 @@ test('answers that a peer can not be given are counted one by one, not by their 
   const half = new Uint8Array(MIB / 2);
   half[0] = Tag.bytes;
   new DataView(half.buffer).setUint32(1, half.length - 5);
-  // Two to a frame, and more than is held for a peer.
+  // Two replies per frame, and more in total than are held for a peer.
   const { handed } = w.node(2).replica(1);
   for (const [i, command] of handed.entries()) {
     command.sink.onResult(command.token, half, 0, half.length);
@@ -84,7 +84,7 @@ test('answers that a peer can not be given are counted one by one, not by their 
   expect(countOf(w.node(2).metrics, 'overloaded_total', 'forward_answers')).toBe(200 - sink.answers);
 });
 
-test('operations that a front end or the gateway itself has no place for are counted', () => {
+test('operations that a listener or the gateway has no capacity for are counted', () => {
   const harness = new GrpcHarness();
   harness.gateway.hasRoom = false;
   const get = UNARY_REQUESTS.Get.encode({ key: utf8('k') });
@@ -98,7 +98,7 @@ test('operations that a front end or the gateway itself has no place for are cou
 
   const w = new GatewayWorld(1, { inflightBytesMax: 1 << 30 });
   w.lead(1, 1, 1);
-  // It keeps nothing: a million commands take a second as it is.
+  // The replica records nothing, because a million commands already take a second.
   w.node(1).replica(1).submitRead = () => undefined;
   const sink = new RecordingSink();
   const command = getCommand('a');
@@ -110,14 +110,14 @@ test('operations that a front end or the gateway itself has no place for are cou
   expect(countOf(w.node(1).metrics, 'overloaded_total', 'pending')).toBe(3);
 });
 
-test('what a leader refuses, for its log or for the reads that wait, is counted', () => {
+test('commands that a leader rejects because of its log or its waiting reads are counted', () => {
   const t = new ReplicaUnderTest([1, 2, 3], { uncommittedBytesMax: 4096, pendingReadsMax: 2 }).lead();
   const { overloaded } = t.host.metrics;
   const writer = new RecordingSink();
   const write = setCommand('a', 'x'.repeat(1000));
   for (let i = 0; i < 20; i++) {
     t.replica.submitWrite(write, 0, write.length, writer, i);
-    // Two to an entry.
+    // Two commands per entry.
     if (i % 2 === 0) continue;
     t.turn();
     t.host.persist();

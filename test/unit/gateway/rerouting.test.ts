@@ -57,7 +57,7 @@ class Connection extends RecordingSink {
   }
 }
 
-/** Shard 1 has all slots, and shard 2 none. Nothing is copied between them, so moved keys start anew. */
+/** Shard 1 has all slots, and shard 2 none. Nothing is copied between them, so moved keys start out empty. */
 class World extends GatewayWorld {
   private readonly kvs = [ALL, NO_SLOTS].map((slots) =>
     createKv({ hashSeed: 1, valueBytesMax: 1024, scripts: scriptRunner, ...slots }),
@@ -171,7 +171,7 @@ test('a seal that ends between two writes of a key does not swap them', () => {
   expect(c.results).toEqual([1n, 2n, 3n]);
 });
 
-test('a write of a key that stays does not overtake a refused command with that key', () => {
+test('a write to a key that stays does not overtake a rejected command with that key', () => {
   const [w, c] = [new World(), new Connection('commands')];
   w.send(c, STAYS, call('mset', STAYS, 'first', MOVES, 'first'));
   w.send(c, STAYS, call('getset', STAYS, 'second'));
@@ -308,7 +308,7 @@ test('a write of which only a part was applied has an unknown outcome', () => {
   expect(c.results).toEqual(['!OUTCOME_UNKNOWN 0', 'OK']);
 });
 
-test('when a shard is retired, its unsent commands go to the new owner, and a write in doubt is given up', () => {
+test('when a shard is retired, its unsent commands go to the new owner, and an in-doubt write is abandoned', () => {
   const [w, c, popper] = [new World(), new Connection(), new Connection()];
   const source = w.node(1).replica(1);
   w.send(popper, MOVES, call('lpop', MOVES));

@@ -5,7 +5,7 @@ import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js'
 import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 
-/** Of a key in shard 1. */
+/** Pops from a key in shard 1. */
 const POP = call('lpop', 'b');
 const ELEMENT = [Tag.bytes, 0, 0, 0, 1, 97];
 
@@ -24,7 +24,7 @@ function loseLeader(w: GatewayWorld, forMs: number): void {
   w.run(100);
 }
 
-test('in a shard that the node leads, only what takes something gets a session, and is resolved', () => {
+test('in a shard that the node leads, only commands that take elements get a session and are resolved', () => {
   const { w, node, leader, sink } = setUp(1);
   node.submit(sink, 1, setCommand('k', 'v'));
   node.submit(sink, 2, POP);
@@ -72,7 +72,7 @@ test('a write that awaits its outcome is resolved if its answer never comes, and
 });
 
 test.each([KvError.repliesFull, KvError.sessionsFull])(
-  'E206 a pop that finds no room (%i) never goes without a session',
+  'E206 a pop that finds no capacity (%i) is never sent without a session',
   (error) => {
     const { w, node, leader, sink } = setUp(2);
     node.submit(sink, 1, POP, 1000);
@@ -101,7 +101,7 @@ test('E206 a pop waits while the session has too many unanswered writes', () => 
   expect(leader.texts()).toEqual(['lpop b']);
 });
 
-test('E204 what a forgotten pop took is put back, until the shard has applied that', () => {
+test('E204 elements taken by an abandoned pop are put back, with retries until the shard has applied that', () => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);

@@ -1,4 +1,4 @@
-/** When a shard's commands may leave, where to, and in which order: the rules alone, without nodes and timers. */
+/** When a shard's commands may be sent, where, and in which order. Tests only the rules, without nodes or timers. */
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../../src/base/index.js';
 import { ShardRoute, type HeldCommand } from '../../../src/gateway/command-router.js';
@@ -11,7 +11,7 @@ function resume(route: ShardRoute): number[] {
   return route.resume(all).map(({ handle }) => handle);
 }
 
-test('what was refused goes first in its old order, what was held behind it follows', () => {
+test('rejected commands go first in their original order, followed by held commands', () => {
   const route = new ShardRoute(1);
   route.hold(40, 4, BYTES, 1, 2);
   route.holdRefused(20, 2, BYTES, 1, 3);
@@ -32,7 +32,7 @@ test('held bytes are a copy', () => {
   expect([...(route.resume(all)[0] as HeldCommand).bytes]).toEqual([1, 2, 3]);
 });
 
-test('what could not leave goes back to the front, and a later refusal still goes before it', () => {
+test('commands that could not be sent return to the front, but a later rejection still goes before them', () => {
   const route = new ShardRoute(1);
   for (let i = 2; i <= 4; i++) route.hold(i, i, BYTES, 0, 1);
   const waiting = route.resume(all);
@@ -42,7 +42,7 @@ test('what could not leave goes back to the front, and a later refusal still goe
   expect(resume(route)).toEqual([1, 3, 4, 5]);
 });
 
-test('a command that comes while others are looked through follows them', () => {
+test('a command that arrives while held commands are being scanned is queued after them', () => {
   const route = new ShardRoute(1);
   route.hold(1, 1, BYTES, 0, 1);
   route.hold(2, 2, BYTES, 0, 1);
@@ -53,7 +53,7 @@ test('a command that comes while others are looked through follows them', () => 
   expect(commands.map(({ handle }) => handle)).toEqual([2, 3]);
 });
 
-test('the target changes, or the way there, only when everything is answered', () => {
+test('the target or the route to it changes only when all commands are answered', () => {
   const route = new ShardRoute(1);
   expect(route.turnTo(0, 0)).toBe(false);
   expect(route.turnTo(2, 0)).toBe(true);
@@ -68,7 +68,7 @@ test('the target changes, or the way there, only when everything is answered', (
   expect(route.turnTo(3, 0)).toBe(true);
 });
 
-test('a reroute waits for all answers for a second from its beginning, and for a leader', () => {
+test('a reroute waits up to a second for all replies, and waits for a leader', () => {
   const route = new ShardRoute(1);
   route.turnTo(2, 0);
   route.onSent();
@@ -79,7 +79,7 @@ test('a reroute waits for all answers for a second from its beginning, and for a
     'wait',
     'give_up',
   ]);
-  // The same node on another way will answer.
+  // The same node will reply over another route.
   expect(route.step(2, 3, 9999)).toBe('wait');
   route.onGivenUp();
   route.hold(1, 1, BYTES, 0, 1);
@@ -88,7 +88,7 @@ test('a reroute waits for all answers for a second from its beginning, and for a
   expect(route.turnTo(3, 0)).toBe(true);
 });
 
-test('a target that refused is avoided for a while, unless another node leads', () => {
+test('a target that rejected a command is avoided for a while, unless the leader changes', () => {
   const route = new ShardRoute(1);
   route.turnTo(2, 0);
   route.onSent();
@@ -98,7 +98,7 @@ test('a target that refused is avoided for a while, unless another node leads', 
   expect(route.targetFor(2, 210)).toBe(0);
 });
 
-test('a few reroutes in a row go on at once, later ones at the timer', () => {
+test('the first few consecutive reroutes happen immediately, and later ones wait for the timer', () => {
   const route = new ShardRoute(1);
   const quick: boolean[] = [];
   for (let i = 0; i < 5; i++) {
@@ -118,7 +118,7 @@ interface Sent {
   readonly sink: RecordingSink;
 }
 
-/** Three nodes, of which one leads; the route learns of that late. */
+/** Three nodes, one of which is the leader. The route learns about leader changes late. */
 let lastSequence = 0;
 
 class RandomRun {
@@ -170,7 +170,7 @@ class RandomRun {
 
   private work(node: NodeId, command: Sent): void {
     const { handle, sequence, sink } = command;
-    if (!this.commands.has(handle)) return; // given up, and never ran
+    if (!this.commands.has(handle)) return; // abandoned, and never ran
     if (node !== this.leader) {
       this.route.onRefused(this.prng.chance(0.5) ? this.leader : 0, this.nowMs);
       this.route.holdRefused(handle, sequence, BYTES, 0, 0);

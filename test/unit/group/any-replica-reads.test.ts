@@ -1,4 +1,4 @@
-/** Goal: reads that any replica may answer, and reads under a lease: what each may show, and when it must not. */
+/** Goal: check what follower reads, stale reads and lease reads may return, and when they must be rejected. */
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
 import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads.js';
@@ -16,7 +16,7 @@ function read(t: ReplicaUnderTest, sink: RecordingSink, token: number, key: stri
   t.replica.submitRead(command, 0, command.length, sink, token, flags);
 }
 
-/** An entry with one command, as another leader stamped it. */
+/** An entry with one command, timestamped by another leader. */
 function entryOf(index: number, command: Uint8Array, stampMs = 1) {
   const w = new ByteWriter();
   beginEntry(w);
@@ -25,7 +25,7 @@ function entryOf(index: number, command: Uint8Array, stampMs = 1) {
   return { ...makeEntry(index, 1, 'x'), data: w.take() };
 }
 
-/** Follows replica 3, which has set a to 1 and b to 2; `commit` of it is known here. */
+/** A follower of replica 3, which has set a to 1 and b to 2. The follower's commit index is `commit`. */
 function follower(commit: number): ReplicaUnderTest {
   const t = new ReplicaUnderTest(VOTERS);
   const entries = [makeEntry(1, 1), entryOf(2, setCommand('a', '1')), entryOf(3, setCommand('a', '2'))];
@@ -44,13 +44,13 @@ function answer(t: ReplicaUnderTest, index: number, context = requests(t).at(-1)
   t.settle();
 }
 
-test('E8 a read at a follower waits until what the leader named is applied here', () => {
+test('E8 a follower read waits until the leader’s read index is applied locally', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.follower);
   read(t, sink, 2, 'b', Consistency.follower);
   t.settle();
-  expect(requests(t)).toMatchObject([{ to: 3, term: 1 }]); // one question for all reads of a turn
+  expect(requests(t)).toMatchObject([{ to: 3, term: 1 }]); // all reads of a turn share one request
   answer(t, 3);
   expect(sink.take()).toEqual([]);
   t.step('heartbeat', { from: 3, term: 1, commit: 3 });
@@ -58,7 +58,7 @@ test('E8 a read at a follower waits until what the leader named is applied here'
   expect(sink.take()).toEqual(['1: "2"', '2: nil']);
 });
 
-test('E8 a read at a follower is refused when its leader is gone, so that it can go elsewhere', () => {
+test('E8 a follower read is rejected when the leader is gone, so that it can be retried elsewhere', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.follower);
@@ -68,7 +68,7 @@ test('E8 a read at a follower is refused when its leader is gone, so that it can
   expect(sink.take()).toEqual(['1 refused NOT_LEADER 2: get a']);
 });
 
-test('E105 a follower passes a read on that meets an item whose time is over by its own clock alone', () => {
+test('E105 a follower passes a read on if it finds an item that has expired only according to the follower’s clock', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   const entry = entryOf(4, setCommand('e', '1', 50), t.host.clock.wallMs());
@@ -81,13 +81,13 @@ test('E105 a follower passes a read on that meets an item whose time is over by 
   expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get e']);
 });
 
-test('a stale read asks first, and then what is known serves until it is too old', () => {
+test('the first stale read requests a read index, which later reads reuse until it is too old', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(requests(t)).toHaveLength(1);
-  t.world.run(30); // its answer is as of the question, not of the answer
+  t.world.run(30); // the age is measured from the request, not from the response
   answer(t, 2);
   expect(sink.take()).toEqual(['1: "1"']);
   t.world.run(20);
@@ -95,13 +95,13 @@ test('a stale read asks first, and then what is known serves until it is too old
   t.settle();
   expect(sink.take()).toEqual(['2: "1"']);
   expect(requests(t)).toHaveLength(1);
-  // Past half of the bound it is answered, and the index asked anew.
+  // After half of the staleness bound, the read is served and a new index is requested.
   t.world.run(40);
   read(t, sink, 3, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual(['3: "1"']);
   expect(requests(t)).toHaveLength(2);
-  // That question is still out when the old answer has become too old: the read waits for its own.
+  // That request is still in flight when the old index becomes too old, so the read waits for a new one.
   t.world.run(11);
   read(t, sink, 4, 'a', readFlags(Consistency.stale, 100));
   t.settle();
@@ -126,7 +126,7 @@ test('a stale read waits until the known index is applied here', () => {
   expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
 });
 
-test('E8 a stale read is not held up by a newer index whose entries don’t come: the newest applied one serves', () => {
+test('E8 a stale read uses the newest applied index instead of waiting for a newer one whose entries don’t arrive', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.follower);
@@ -136,12 +136,12 @@ test('E8 a stale read is not held up by a newer index whose entries don’t come
   t.world.run(20);
   read(t, sink, 2, 'a', Consistency.follower);
   t.settle();
-  answer(t, 3); // of which nothing is committed here
+  answer(t, 3); // these entries aren't committed locally
   read(t, sink, 3, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual(['3: "1"']);
   expect(requests(t)).toHaveLength(2);
-  // Too old by now: the newer one is waited for, without another question.
+  // The applied index is now too old, so the read waits for the newer one without sending another request.
   t.world.run(81);
   read(t, sink, 4, 'a', readFlags(Consistency.stale, 100));
   t.settle();
@@ -151,11 +151,11 @@ test('E8 a stale read is not held up by a newer index whose entries don’t come
   expect(sink.take()).toEqual(['2: "2"', '4: "2"']);
 });
 
-test('E8 reads behind an index whose entries never come end in a refusal, by which they can go elsewhere', () => {
+test('E8 reads that wait for entries that never arrive are rejected, so that they can be retried elsewhere', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   const tick = (): void => {
-    t.step('heartbeat', { from: 3, term: 1, commit: 2 }); // its leader lives
+    t.step('heartbeat', { from: 3, term: 1, commit: 2 }); // its leader is alive
     t.replica.tick(true);
     t.settle();
   };
@@ -180,7 +180,7 @@ test('E8 reads behind an index whose entries never come end in a refusal, by whi
   expect(t.replica.hasOpenReads).toBe(false);
 });
 
-test('a stale read whose bound can’t be kept is refused as such: no leader, or none that answers', () => {
+test('a stale read is rejected as too stale if there is no leader, or the leader doesn’t respond', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', readFlags(Consistency.stale, 50));
@@ -194,7 +194,7 @@ test('a stale read whose bound can’t be kept is refused as such: no leader, or
   expect(sink.take()).toEqual(['2 refused TOO_STALE 0: get a']);
 });
 
-test('a stale read judges items as of when it was up to date: a time to live goes on, and does not end early', () => {
+test('a stale read evaluates TTLs as of when the replica was up to date: they keep running, but never expire early', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   const entry = entryOf(4, setCommand('e', '1', 50), t.host.clock.wallMs());
@@ -204,7 +204,7 @@ test('a stale read judges items as of when it was up to date: a time to live goe
   t.settle();
   answer(t, 4);
   t.world.run(100);
-  // 100 ms ago it was there; by now it is not, and only a leader can say so.
+  // The item existed 100 ms ago and has expired since, but only a leader can confirm that.
   read(t, sink, 2, 'e', readFlags(Consistency.stale, 1000));
   read(t, sink, 3, 'e', Consistency.follower);
   t.settle();
@@ -222,7 +222,7 @@ function lessor(machine: Kv | null = null): ReplicaUnderTest {
   return t;
 }
 
-/** A heartbeat, whose round everybody answers with a promise. */
+/** Sends a heartbeat round, which every voter acknowledges with a promise. */
 function renew(t: ReplicaUnderTest): void {
   t.host.sent.length = 0;
   for (let tick = 0; tick < 2; tick++) t.replica.tick(true);
@@ -234,7 +234,7 @@ function renew(t: ReplicaUnderTest): void {
   t.host.sent.length = 0;
 }
 
-test('E7 under a lease a read is answered at once and asks nobody; QUORUM asks all the same', () => {
+test('E7 a lease read is served immediately without messages, but a QUORUM read still needs a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.lease);
@@ -251,7 +251,7 @@ test('E7 under a lease a read is answered at once and asks nobody; QUORUM asks a
   expect(sink.take()).toEqual(['3: nil']);
 });
 
-test('E7 a leader that slept past its lease asks a quorum', () => {
+test('E7 a leader that was paused until its lease expired confirms reads with a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
   t.world.run(900);
@@ -263,7 +263,7 @@ test('E7 a leader that slept past its lease asks a quorum', () => {
   expect(sink.take()).toEqual(['1: nil']);
 });
 
-test('a read under a lease that has begun anew does not overtake the one before it, which asks a quorum', () => {
+test('a read under a renewed lease does not overtake an earlier read that is waiting for a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
   const other = new RecordingSink();
@@ -273,7 +273,7 @@ test('a read under a lease that has begun anew does not overtake the one before 
   const heartbeat = t.host.sent.findLast((message) => message.type === 'read_round');
   read(t, sink, 1, 'a', Consistency.lease);
   t.settle();
-  // The answers to the heartbeat come late, and bring a lease; those to the read's own round are still on their way.
+  // The late heartbeat responses grant a lease. The responses to the read's own round are still in flight.
   const round = heartbeat?.type === 'read_round' ? heartbeat.round : 0;
   for (const from of [2, 3]) t.step('read_round_response', { from, round, promised: true });
   t.settle();
@@ -363,14 +363,14 @@ test('a witnessed QUORUM read does not overtake a read of the same turn that fin
   expect(sink.take()).toEqual(['1: nil', '2: nil']);
 });
 
-test('E7 a pause between the read and its answer is found: a quorum is asked, and the state is read anew', () => {
+test('E7 a pause between a read and its reply is detected, and the read is repeated with a quorum', () => {
   const kv = createKv({ hashSeed: 7, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });
   let pauseMs = 0;
   const t = lessor(kv);
   const inner = kv.read.bind(kv);
   kv.read = (...call) => {
     const done = inner(...call);
-    t.world.run(pauseMs); // stopped when the state has been read
+    t.world.run(pauseMs); // paused after the state has been read
     return done;
   };
   const sink = new RecordingSink();
@@ -386,7 +386,7 @@ test('E7 a pause between the read and its answer is found: a quorum is asked, an
   expect(sink.take()).toEqual(['1: nil', '2: nil']);
 });
 
-test('E7 a leader that slept, and was replaced, answers nothing under its old lease', () => {
+test('E7 a leader that was replaced while it was paused serves no reads under its old lease', () => {
   const t = lessor();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.lease);
@@ -396,7 +396,7 @@ test('E7 a leader that slept, and was replaced, answers nothing under its old le
   expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get a']);
 });
 
-test('E7 during a transfer of leadership reads ask a quorum', () => {
+test('E7 reads need a quorum during a leadership transfer', () => {
   const t = lessor();
   const sink = new RecordingSink();
   t.acknowledge();

@@ -1,4 +1,4 @@
-/** Readers of a shard's change feed at replicas that elect, lag, get snapshots and end. */
+/** Change feed readers on replicas that hold elections, lag, install snapshots and stop. */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../src/base/index.js';
 import { FEED_START } from '../../../src/kv/index.js';
@@ -34,7 +34,7 @@ class Scene {
   }
 }
 
-test('a reader is called once when there is more, and not before', () => {
+test('a reader is notified once when new changes arrive, and not before', () => {
   const scene = new Scene();
   const leader = scene.hosts.leader(GROUP);
   const follower = new FeedFollower();
@@ -53,7 +53,7 @@ test('a reader is called once when there is more, and not before', () => {
   expect(follower.copy.events).toBe(10);
 });
 
-test('a position is good at every replica, behind a change of the leader too', () => {
+test('a position is valid on every replica, even after a leader change', () => {
   const scene = new Scene();
   const follower = new FeedFollower();
   for (let round = 0; round < 4; round++) {
@@ -75,7 +75,7 @@ test('a position is good at every replica, behind a change of the leader too', (
   expect(follower.copy.events).toBe(48);
 });
 
-test('at a replica that lags a position is ahead, and its reader called when it has come there', () => {
+test('a lagging replica reports a position as ahead, and notifies the reader once it has caught up', () => {
   const scene = new Scene();
   const leader = scene.hosts.leader(GROUP);
   const late = scene.hosts.node((leader.id % 3) + 1);
@@ -97,7 +97,7 @@ test('at a replica that lags a position is ahead, and its reader called when it 
   expect(follower.resyncs).toBe(0);
 });
 
-test('E55 a replica that gets a snapshot says too old of what was before it, and wakes who waited', () => {
+test('E55 a replica that installs a snapshot reports earlier positions as too old, and wakes waiting readers', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 10 });
   const leader = scene.hosts.leader(GROUP);
   const away = scene.hosts.node((leader.id % 3) + 1);
@@ -128,7 +128,7 @@ test('E55 a replica that gets a snapshot says too old of what was before it, and
   expect(reader?.read(before, 1 << 20, out).kind).toBe('changes');
 });
 
-test('a replica that ends says so to who waits, and again to who asks', () => {
+test('a stopped replica reports that to waiting readers and to later requests', () => {
   const scene = new Scene();
   const leader = scene.hosts.leader(GROUP);
   scene.write(leader, 3);
@@ -144,7 +144,7 @@ test('a replica that ends says so to who waits, and again to who asks', () => {
   expect(replica.machine.feed?.memoryBytes).toBe(0);
 });
 
-test('readers of a shard are counted and bounded; who closed is not called, and hears nothing', () => {
+test('a shard’s readers are counted and limited; a closed reader is never notified', () => {
   const scene = new Scene();
   const leader = scene.hosts.leader(GROUP);
   const { feed } = leader.replica(GROUP);
@@ -163,7 +163,7 @@ test('readers of a shard are counted and bounded; who closed is not called, and 
   expect(feed.open(() => undefined)).not.toBeNull();
 });
 
-test('one reader may close others, and open more, while it is called', () => {
+test('a reader’s callback may close other readers and open new ones', () => {
   const scene = new Scene();
   const leader = scene.hosts.leader(GROUP);
   const { feed } = leader.replica(GROUP);
@@ -182,7 +182,7 @@ test('one reader may close others, and open more, while it is called', () => {
   expect(called).toEqual(['first']);
 });
 
-test('metrics tell how much of the feed is kept', () => {
+test('metrics report how much of the feed is retained', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 10 });
   const leader = scene.hosts.leader(GROUP);
   scene.write(leader, 20);

@@ -1,4 +1,4 @@
-/** A command's flags: every field is read back, whatever the others hold. */
+/** Every field of a command's flags is read back correctly, regardless of the other fields. */
 import { expect, test } from 'vitest';
 import { Consistency } from '../../../src/base/index.js';
 import {
@@ -12,7 +12,7 @@ import {
 } from '../../../src/group/index.js';
 
 test.each([0, 1, 10_000, 86_400_000, 0xffffffff])(
-  'an age of %d ms stands beside all other fields',
+  'an age of %d ms does not interfere with the other fields',
   (ageMs) => {
     for (const consistency of Object.values(Consistency)) {
       let flags = readFlags(consistency, ageMs);
@@ -26,7 +26,7 @@ test.each([0, 1, 10_000, 86_400_000, 0xffffffff])(
   },
 );
 
-test('writes go through the log, and reads that are marked so', () => {
+test('writes go through the log, and so do reads that are flagged for it', () => {
   const read = readFlags(Consistency.stale, 0xffffffff);
   expect([isInLog(read), isInLog(CommandFlag.write), isInLog(withFlag(read, CommandFlag.readInLog))]).toEqual(
     [false, true, true],

@@ -1,6 +1,5 @@
 /**
- * A log record is found to be damaged while the node runs: its replica becomes suspect and stops, and the
- * others continue.
+ * When a corrupt log record is found at runtime, its replica becomes suspect and stops. The other replicas continue.
  */
 import { expect, test } from 'vitest';
 import { Replica } from '../../../src/group/index.js';
@@ -44,13 +43,13 @@ function run(replica: Replica, host: ManualHost): void {
   }
 }
 
-test('E64 an error of reading the log ends the node: what the disk holds is not known', () => {
+test('E64 a log read error stops the node, because the disk’s contents are unknown', () => {
   const { replica, host } = brokenReplica(Object.assign(new Error('EIO'), { code: 'EIO' }));
   expect(() => run(replica, host)).toThrow(/fatal disk: failed to read the log of group 1/);
   expect([replica.suspect, replica.appliedIndex]).toEqual([null, 0]);
 });
 
-test('E62 a damaged record found while running silences its replica and does not end the node', () => {
+test('E62 a corrupt record found at runtime stops its replica, but not the node', () => {
   const { replica, host } = brokenReplica(new StorageError('DAMAGED_ENTRY', 'entry 1 of group 1'));
   run(replica, host);
   expect(replica.suspect).toContain('entry 1 of group 1');

@@ -1,4 +1,4 @@
-/** One replica around the moment at which a key is over, and commands of many keys while applying goes in slices. */
+/** Reads on one replica around a key's expiry, and multi-key commands while entries are applied in time slices. */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../src/base/index.js';
 import { encodeScan } from '../../../src/kv/index.js';
@@ -27,7 +27,7 @@ function write(t: ReplicaUnderTest, sink: RecordingSink, token: number, command:
   t.replica.submitWrite(command, 0, command.length, sink, token);
 }
 
-test('E91 asked at once, GET, EXISTS, TTL, MGET, TYPE and SCAN agree at every moment; DBSIZE within a second', () => {
+test('E91 concurrent GET, EXISTS, TTL, MGET, TYPE and SCAN always agree, and DBSIZE agrees within a second', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 0, setCommand('k', 'v', 100));
@@ -55,7 +55,7 @@ test('E91 asked at once, GET, EXISTS, TTL, MGET, TYPE and SCAN agree at every mo
       .map((line) => line.replace(/^\d+: /, ''));
     const isGone = answers[0] === 'nil';
     expect(answers).toEqual(isGone ? gone : there);
-    if (wasGone) expect(isGone).toBe(true); // lazily gone, then reaped: one history
+    if (wasGone) expect(isGone).toBe(true); // lazy expiry and reaping must give one consistent history
     wasGone = isGone;
     seen.add(isGone);
     if (step > 120) t.replica.tick(true);
@@ -67,7 +67,7 @@ test('E91 asked at once, GET, EXISTS, TTL, MGET, TYPE and SCAN agree at every mo
   expect(sink.take()).toEqual(['0: 0']);
 });
 
-test('E91 one tick after its time is over an item is reaped by the log, and DBSIZE no longer counts it', () => {
+test('E91 an item is reaped through the log one tick after it expires, and DBSIZE no longer counts it', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 0, setCommand('k', 'v', 100));
@@ -98,7 +98,7 @@ test('E123 no reader sees half of a command of 1,024 operations, however applyin
       keys.flatMap((key) => [key, `round ${round}`]),
     );
     write(t, writer, round, pairs);
-    // Each in an entry of its own, and a slice ends behind every entry.
+    // Each command gets its own entry, and a time slice ends after every entry.
     t.replica.propose();
     read(t, reader, asked++, all);
     t.replica.requestReadIndexes();
@@ -129,7 +129,7 @@ test('E123 no reader sees half of a command of 1,024 operations, however applyin
   expect(states.size).toBeGreaterThan(rounds / 2);
 });
 
-test('many that are due go one entry after the other, without another tick', () => {
+test('many expired items are reaped in consecutive entries, without waiting for another tick', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   for (let i = 0; i < 600; i++) write(t, sink, i, setCommand(`key${i}`, 'v', 100));

@@ -7,7 +7,7 @@ import type { ReplicaContext } from '../../../src/group/replica-context.js';
 import { cmd, KvDriver } from '../kv/kv-driver.js';
 import { step } from '../kv/transactions/part-requests.js';
 
-test('waiting commands are checked again when a lock goes, not after every entry', () => {
+test('waiting commands are rechecked when a lock is released, not after every entry', () => {
   const shard = new KvDriver();
   const replica = { machine: shard.kv, raft: { role: 'leader' }, appliedIndex: 0 };
   const host = {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { LogClock } from '../../../src/group/log-clock.js';
 
-/** Won at mono 1000, when log and wall clock showed so much. */
+/** A clock for a leadership won at monotonic time 1000, with the given last timestamp and wall time. */
 function started(lastStampMs: number, wallMs: number): LogClock {
   const clock = new LogClock();
   clock.restart(lastStampMs, wallMs, 1000);
@@ -14,7 +14,7 @@ test('E88 starts at the later of the last stamp and the wall clock', () => {
   expect(started(4_000_000, 5_000_000).now(1000, 5_000_000)).toBe(5_000_000);
 });
 
-test('E88 what the log brings after leadership was won counts as its last stamp', () => {
+test('E88 timestamps that are applied after the election count as the log’s last timestamp', () => {
   const clock = started(1_000_000, 1_000_000);
   // Entries of the former leader, 5 s ahead, are applied only now.
   expect(clock.now(1010, 1_000_010, 1_005_000)).toBe(1_005_009);
@@ -27,14 +27,14 @@ test('follows the monotonic clock while it agrees with the wall clock', () => {
   expect(clock.now(1500, 1_000_500)).toBe(1_000_500);
 });
 
-test('a wall clock that jumps back does not show: the log clock goes on at 90 %', () => {
+test('when the wall clock jumps back, the log clock continues at 90% speed', () => {
   const clock = started(0, 1_000_000);
   expect(clock.now(1100, 1_000_100)).toBe(1_000_100);
   expect(clock.now(1200, 900_200)).toBe(1_000_190);
   expect(clock.now(2200, 901_200)).toBe(1_001_090);
 });
 
-test('ahead of the wall clock it loses a tenth of the time that passes, until they meet', () => {
+test('while it is ahead of the wall clock, it runs 10% slower until they meet', () => {
   const clock = started(1_010_000, 1_000_000);
   let wallMs = 1_000_000;
   let last = clock.now(1000, wallMs);
@@ -58,9 +58,9 @@ test('a step forward of the trusted clock is followed', () => {
   expect(clock.now(1010, 1_060_010)).toBe(1_060_010);
 });
 
-test('E106 a step forward that the peers do not share is not: the trusted clock holds it back', () => {
+test('E106 a step forward that the peers do not share is ignored, because the trusted clock limits it', () => {
   const clock = started(0, 1_000_000);
-  // The own clock went ten years ahead; `trustedWallMs` stayed with the median.
+  // The local clock jumped ten years ahead, but `trustedWallMs` stayed at the median.
   expect(clock.now(2000, 1_001_000)).toBe(1_001_000);
 });
 
@@ -70,7 +70,7 @@ test('small differences are noise: no step, no slewing', () => {
   expect(clock.now(1200, 1_000_170)).toBe(1_000_200);
 });
 
-test('winning again never makes it go back behind the log', () => {
+test('never falls behind the log after a re-election', () => {
   const clock = started(2_000_000, 1_000_000);
   const before = clock.now(1500, 1_000_500);
   clock.restart(before, 1_000_600, 1600);

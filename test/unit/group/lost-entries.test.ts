@@ -11,13 +11,13 @@ function heartbeat(commit: number, term = 1) {
   >[0];
 }
 
-test('a leader that goes on counting on lost entries is believed', () => {
+test('entries count as lost if a leader keeps relying on them', () => {
   const check = new LostTailCheck();
   const told = Array.from({ length: 10 }, () => check.onHeartbeat(heartbeat(LAST + 1), 'malformed', LAST));
   expect(told).toEqual([...Array<boolean>(9).fill(false), true]);
 });
 
-test('nonsense between true heartbeats, and of other terms, is not', () => {
+test('invalid heartbeats between valid ones, and heartbeats from other terms, are not evidence of lost entries', () => {
   const check = new LostTailCheck();
   for (let i = 0; i < 100; i++) {
     expect(check.onHeartbeat(heartbeat(LAST + 1, i), 'malformed', LAST)).toBe(false);

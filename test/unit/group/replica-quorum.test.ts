@@ -1,4 +1,4 @@
-/** A replica that needs others: the test plays replicas 2 and 3, and says what they acknowledge and confirm. */
+/** A replica that needs a quorum. The test acts as replicas 2 and 3, and controls what they acknowledge and confirm. */
 import { CommandFlag } from '../../../src/group/index.js';
 import { expect, test } from 'vitest';
 import { beginEntry, ByteWriter, finishEntry, appendCommand } from '../../../src/base/index.js';
@@ -48,7 +48,7 @@ test('a write is answered once a quorum has it', () => {
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('followers having it is not enough here: a reply waits for the own log too', () => {
+test('a reply also waits for the leader’s own log, even if the followers have the entry', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -96,7 +96,7 @@ test('E1 a new leader answers no read before an entry of its own term is committ
   expect(sink.lines).toEqual(['1: nil']);
 });
 
-test('E107 a read asked before a write of the same connection is answered before the write is applied', () => {
+test('E107 a read that precedes a write on the same connection is answered before the write is applied', () => {
   const t = leader();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a');
@@ -127,7 +127,7 @@ test('a write of another connection does not wait for reads', () => {
   expect(sink.lines).toHaveLength(2);
 });
 
-test('a write that waits for a read goes on when the read is refused', () => {
+test('a write that waits for a read continues when the read is rejected', () => {
   const t = leader();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a');
@@ -140,7 +140,7 @@ test('a write that waits for a read goes on when the read is refused', () => {
   expect(sink.lines).toEqual(['1 refused NOT_LEADER 2: get a', '2: ok']);
 });
 
-test('E27 a rolled back write is refused, and never gets the reply of what replaced it', () => {
+test('E27 a rolled-back write is rejected, and never gets the reply of the entry that replaced it', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -158,7 +158,7 @@ test('E27 a rolled back write is refused, and never gets the reply of what repla
   expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
 });
 
-test('E27 an empty entry in its place answers a rolled back write as well', () => {
+test('E27 a rolled-back write is also answered when an empty entry replaces it', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -196,7 +196,7 @@ test('a write that was appended and survives a change of leader is answered with
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('losing leadership gives back what was not appended, and keeps waiting for what was', () => {
+test('losing leadership rejects commands that were not appended, and keeps waiting for those that were', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -208,7 +208,7 @@ test('losing leadership gives back what was not appended, and keeps waiting for 
   expect(sink.lines.sort()).toEqual(['2 refused NOT_LEADER 3: set b=2', '3 refused NOT_LEADER 3: get c']);
 });
 
-test('E6 a deposed leader answers no read that it asked before', () => {
+test('E6 a deposed leader serves no read that it started as the leader', () => {
   const t = leader();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a');
@@ -223,11 +223,11 @@ test('E6 a deposed leader answers no read that it asked before', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('stopping answers everything, each once, and honestly', () => {
+test('stopping answers every command exactly once, with an accurate outcome', () => {
   const t = leader();
   const sink = new RecordingSink();
-  write(t, sink, 1, 'a'); // appended: nobody knows
-  read(t, sink, 2, 'a'); // asked
+  write(t, sink, 1, 'a'); // appended, so the outcome is unknown
+  read(t, sink, 2, 'a'); // read index requested
   t.settle();
   write(t, sink, 3, 'b'); // open
   read(t, sink, 4, 'b'); // open
@@ -243,7 +243,7 @@ test('stopping answers everything, each once, and honestly', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('stopping answers a read that waits for time', () => {
+test('stopping answers a read that is waiting for a time entry', () => {
   const t = new ReplicaUnderTest([1, 2, 3]).lead();
   const sink = new RecordingSink();
   const command = setCommand('a', '1', 100);
@@ -262,7 +262,7 @@ test('stopping answers a read that waits for time', () => {
   expect(sink.lines[0]).toMatch(/^2 refused UNAVAILABLE \d: get a$/);
 });
 
-test('E65 while the own disk hangs messages still leave', () => {
+test('E65 messages are still sent while the local disk hangs', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -276,7 +276,7 @@ test('E65 while the own disk hangs messages still leave', () => {
   ).toEqual([2, 3]);
 });
 
-test('E13 a vote leaves only after it is durable', () => {
+test('E13 a vote is sent only after it is durable', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   t.step('vote', { from: 2, term: 5, lastIndex: 0, lastTerm: 0 });
   t.turn();
@@ -302,7 +302,7 @@ test('an append is acknowledged only after it is durable', () => {
   expect(t.kv.itemCount).toBe(1);
 });
 
-test('E107 a read that needs time does not hold back a later write of its connection for ever', () => {
+test('E107 a read that needs a time entry does not block a later write on its connection forever', () => {
   const t = leader();
   const sink = new RecordingSink();
   const command = setCommand('a', 'old', 100);
@@ -314,7 +314,7 @@ test('E107 a read that needs time does not hold back a later write of its connec
   read(t, sink, 2, 'a');
   write(t, sink, 3, 'a', true);
   t.settle();
-  t.confirmReads(); // the read is confirmed, and finds that its answer needs time
+  t.confirmReads(); // the read is confirmed, and turns out to need a time entry
   t.settle();
   t.acknowledge();
   t.settle();
@@ -323,7 +323,7 @@ test('E107 a read that needs time does not hold back a later write of its connec
   expect(sink.lines).toEqual(['1: ok', '2: nil', '3: ok']);
 });
 
-test('E107 writes committed before the read is confirmed wait, also when the read needs time', () => {
+test('E107 writes that commit before the read is confirmed wait, even if the read needs a time entry', () => {
   const t = leader();
   const sink = new RecordingSink();
   const command = setCommand('a', 'old', 100);

@@ -1,4 +1,4 @@
-/** One replica that is its own quorum: from a command to its reply, through a real core and a real state machine. */
+/** A single-voter replica, from command to reply, with a real Raft core and a real state machine. */
 import { CommandFlag } from '../../../src/group/index.js';
 import { expect, test } from 'vitest';
 import { ByteReader, ENTRY_HEADER_BYTES, type ByteWriter } from '../../../src/base/index.js';
@@ -73,7 +73,7 @@ test('a read after an acknowledged write sees it', () => {
 test('E107 pipelined SET, GET, SET, GET on one connection take effect in their order', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
-  // As the gateway hands them in: reads behind pending writes ride in the log.
+  // Submit them as the gateway does: reads that follow pending writes go through the log.
   write(t, sink, 1, setCommand('a', '1'));
   write(t, sink, 2, getCommand('a'));
   write(t, sink, 3, setCommand('a', '2'), true);
@@ -93,7 +93,7 @@ test('writes of many connections share one entry, and each gets its own reply', 
   for (const [i, sink] of sinks.entries()) expect(sink.lines).toEqual([`${i}: ${i + 1}`]);
 });
 
-test('E33 more commands than an entry takes go into several, in order', () => {
+test('E33 commands that don’t fit in one entry are split across several, in order', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   const before = t.entries().length;
@@ -105,7 +105,7 @@ test('E33 more commands than an entry takes go into several, in order', () => {
   expect(sink.lines).toEqual(Array.from({ length: count }, (_, i) => `${i}: ${i + 1}`));
 });
 
-test('a malformed command is answered with an error and harms nobody else', () => {
+test('a malformed command gets an error and does not affect other commands', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', '1'));
@@ -117,7 +117,7 @@ test('a malformed command is answered with an error and harms nobody else', () =
   expect(sink.lines[2]).toBe('3: ok');
 });
 
-test('E105 a read that needs time has a time entry appended, and sees the key gone', () => {
+test('E105 a read of an expired key appends a time entry, and finds the key gone', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', '1', 100));
@@ -137,7 +137,7 @@ test('E105 a read that needs time has a time entry appended, and sees the key go
   expect(stampOf(added[0] as Uint8Array)).toBeGreaterThanOrEqual(t.kv.timestampMs());
 });
 
-test('reads of other connections are not held back by one that needs time', () => {
+test('a read that needs a time entry does not block reads on other connections', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   const other = new RecordingSink();
@@ -155,7 +155,7 @@ test('reads of other connections are not held back by one that needs time', () =
   expect(sink.lines.at(-1)).toBe('3: nil');
 });
 
-test('E107 a read behind one of its connection that needs time waits for it, and sees no less', () => {
+test('E107 a read waits for an earlier read on its connection that needs a time entry, and sees no older state', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   const writer = new RecordingSink();
@@ -174,7 +174,7 @@ test('E107 a read behind one of its connection that needs time waits for it, and
   expect(sink.lines).toEqual(['3: [nil "new"]', '4: "new"', '5: "new"']);
 });
 
-test('E107 a read that needs time is still answered before a later write of its connection is applied', () => {
+test('E107 a read that needs a time entry is answered before a later write on its connection is applied', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', 'old', 100));
@@ -183,11 +183,11 @@ test('E107 a read that needs time is still answered before a later write of its 
   read(t, sink, 2, 'a');
   write(t, sink, 3, setCommand('a', 'new'), true);
   t.settle();
-  // The read came first: it may say nil (expired), never what was written behind it.
+  // The read came first, so it may return nil (expired), but never the value written after it.
   expect(sink.lines).toEqual(['1: ok', '2: nil', '3: ok']);
 });
 
-test('E105 a read of several keys that needs time is whole when it is answered', () => {
+test('E105 a multi-key read that needs a time entry returns a complete reply', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', '1', 100));
@@ -226,7 +226,7 @@ test('expired items are reaped by the leader through the log', () => {
   expect(t.entries().length).toBe(after);
 });
 
-test('a replica that does not lead gives writes and reads back, whole', () => {
+test('a non-leader rejects writes and reads, and returns the commands intact', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   const sink = new RecordingSink();
   expect(t.replica.serves).toBe(false);
@@ -242,7 +242,7 @@ test('a replica that does not lead gives writes and reads back, whole', () => {
   expect(t.entries()).toEqual([]);
 });
 
-test('a refusal names the node that leads', () => {
+test('a rejection names the leader’s node', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   const sink = new RecordingSink();
   t.step('heartbeat', { from: 3, term: 4, commit: 0 });
@@ -254,7 +254,7 @@ test('a refusal names the node that leads', () => {
   expect(sink.lines.sort()).toEqual(['1 refused NOT_LEADER 3: set a=1', '2 refused NOT_LEADER 3: get a']);
 });
 
-test('E31 past the bound on uncommitted bytes writes are refused as OVERLOADED, and later ones are taken again', () => {
+test('E31 writes above the limit on uncommitted bytes are rejected with OVERLOADED, and later writes are accepted again', () => {
   const t = new ReplicaUnderTest([1, 2, 3], { uncommittedBytesMax: 4096 }).lead();
   const sink = new RecordingSink();
   for (let i = 0; i < 10; i++) {
@@ -276,7 +276,7 @@ test('E31 past the bound on uncommitted bytes writes are refused as OVERLOADED, 
   expect(sink.lines).toEqual(['99: ok']);
 });
 
-test('a checkpoint is written when the log since the last one is long enough, and the log is cut behind the older', () => {
+test('a checkpoint is written once the log has grown enough, and the log is truncated up to the older checkpoint', () => {
   const t = new ReplicaUnderTest([1], {}, null, { bytes: 1 << 30, entries: 20 }).lead();
   const sink = new RecordingSink();
   for (let i = 0; i < 100; i++) {
@@ -293,10 +293,10 @@ test('a checkpoint is written when the log since the last one is long enough, an
   expect(sink.lines.every((line) => line.endsWith(': ok'))).toBe(true);
 });
 
-test('E32 commit far ahead of apply: new writes are refused, not queued, and taken again once it caught up', () => {
+test('E32 while apply lags far behind commit, new writes are rejected instead of queued, until it catches up', () => {
   const t = new ReplicaUnderTest([1], { committedBytesMax: 1 << 30, uncommittedBytesMax: 1 << 30 }).lead();
   const sink = new RecordingSink();
-  // An entry each, durable and committed; nothing is applied meanwhile.
+  // Each write gets its own durable, committed entry. Nothing is applied in the meantime.
   const commit = (token: number): void => {
     write(t, sink, token, setCommand('a', String(token)));
     t.replica.propose();
@@ -315,7 +315,7 @@ test('E32 commit far ahead of apply: new writes are refused, not queued, and tak
   expect(sink.take()).toEqual(['-2: ok']);
 });
 
-test('apply ends its slice when its time is over, and says that work is left', () => {
+test('apply stops when its time slice is used up, and reports that work remains', () => {
   let applied = 0;
   const t: ReplicaUnderTest = new ReplicaUnderTest(
     [1],
@@ -351,7 +351,7 @@ test('apply ends its slice when its time is over, and says that work is left', (
   expect(applied).toBe(4);
 });
 
-test('a batch of reads with large answers runs over several turns, in its order, and says that work is left', () => {
+test('a batch of reads with large replies runs in order over several turns, and reports that work remains', () => {
   const t: ReplicaUnderTest = new ReplicaUnderTest(
     [1],
     {},
@@ -383,7 +383,7 @@ test('a batch of reads with large answers runs over several turns, in its order,
   expect(tokens).toEqual([0, 1, 2, 3]);
 });
 
-test('a batch of reads that was cut short is refused from where it stopped when the node stops', () => {
+test('when the node stops, the remaining reads of a partly executed batch are rejected', () => {
   const t: ReplicaUnderTest = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', 'x'.repeat(100_000)));

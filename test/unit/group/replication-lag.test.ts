@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ReplicationLag } from '../../../src/group/replication-lag.js';
 
-test('a follower is behind by the age of the first tick whose log it does not have', () => {
+test('a follower’s lag is the age of the first tick whose entries it lacks', () => {
   const lag = new ReplicationLag();
   lag.note(10, 1000);
   lag.note(10, 1050);
@@ -15,7 +15,7 @@ test('a follower is behind by the age of the first tick whose log it does not ha
   expect(lag.of(0, 1200)).toBe(0);
 });
 
-test('what it remembers is bounded, and reaches back for a minute', () => {
+test('the history is bounded, and covers one minute', () => {
   const lag = new ReplicationLag();
   for (let i = 1; i <= 20_000; i++) lag.note(i, i * 50);
   const nowMs = 20_000 * 50;

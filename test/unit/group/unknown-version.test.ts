@@ -1,4 +1,7 @@
-/** An older build that meets what a newer one wrote: its node ends before it applies it, and its replica is not suspect. */
+/**
+ * When an older build finds an entry from a newer one, the node exits before applying it. The replica doesn't become
+ * suspect.
+ */
 import { expect, it } from 'vitest';
 import { ByteWriter } from '../../../src/base/index.js';
 import { createKv, encodeRaiseVersion, type Kv } from '../../../src/kv/index.js';
@@ -23,7 +26,7 @@ function raise(): Uint8Array {
   return w.take();
 }
 
-it('E125 the node ends at the raise, and no entry behind it is applied', () => {
+it('E125 the node exits at the version raise, and applies no later entry', () => {
   const kv = older();
   const under = new ReplicaUnderTest([1], {}, kv).lead();
   const sink = { onResult: () => undefined, onRefused: () => undefined };

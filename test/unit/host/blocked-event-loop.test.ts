@@ -1,6 +1,6 @@
 /**
- * E113: an event loop that was blocked. Its timers fire late, and before the sockets are read. The test plays
- * the loop.
+ * E113: after the event loop was blocked, timers fire late and before the sockets are read. The test simulates the
+ * loop.
  */
 import { expect, test, vi } from 'vitest';
 import { MetricsRegistry } from '../../../src/base/index.js';
@@ -31,7 +31,7 @@ class ManualTimers implements Timers {
     this.turns.push(run);
   }
 
-  /** Timers that are due, as Node fires them: before anything is read. */
+  /** Fires the due timers as Node does, before any socket is read. */
   fire(): void {
     for (const run of this.due.splice(0)) run();
   }
@@ -46,9 +46,9 @@ interface Follower {
   world: LoopWorld;
   host: Host;
   replica: Replica;
-  /** A heartbeat of the leader arrives; with `quiesce` it offers to stop the group's clock. */
+  /** Delivers a heartbeat from the leader. With `quiesce`, the heartbeat offers to quiesce the group. */
   heartbeat: (quiesce?: boolean) => void;
-  /** An empty frame of the leader's node arrives. */
+  /** Delivers an empty frame from the leader's node. */
   sign: () => void;
 }
 
@@ -139,14 +139,14 @@ test('E113 silence for an election time-out makes a follower campaign', () => {
   expect(replica.raft.role).toBe('precandidate');
 });
 
-test('E113 a tick that fires before waiting heartbeats are read decides no election', () => {
+test('E113 a tick that fires before pending heartbeats are read starts no election', () => {
   const { timers, replica, heartbeat } = follower();
   for (let i = 0; i < 50; i++) {
     for (let k = 0; k < ELECTION_TICKS - 1; k++) {
       timers.fire();
       timers.turn();
     }
-    // The tick that would be the last one: its timer fires, then the socket is read, then the turn comes.
+    // This tick would trigger the timeout. Its timer fires, then the socket is read, and then the turn runs.
     timers.fire();
     heartbeat();
     timers.turn();
@@ -172,19 +172,19 @@ function passTick({ timers, world }: Follower): void {
   timers.turn();
 }
 
-test('E113 a stall wakes no quiet group while signs of its leader’s node wait in the socket', () => {
+test('E113 a stall wakes no quiesced group while frames from its leader’s node wait in the socket', () => {
   const node = follower();
   const { timers, world, replica } = node;
   node.heartbeat(true);
   timers.turn();
   expect(replica.raft.quiesced).toBe(true);
   for (let i = 0; i < 100; i++) {
-    // Timers fire first, and so late that the node counts as silent by far; then the socket is read.
+    // The timers fire first, long after the node's silence timeout. Then the socket is read.
     world.run(1500);
     timers.fire();
     if (i % 2 === 0) node.sign();
     timers.turn();
-    if (i % 2 === 1) node.sign(); // or only after the turn: a late tick judges nobody
+    if (i % 2 === 1) node.sign(); // or only after the turn, since a late tick marks no node as down
     for (let k = 0; k < ELECTION_TICKS - 1; k++) passTick(node);
     node.sign();
     expect(replica.raft.quiesced).toBe(true);
@@ -195,7 +195,7 @@ test.each([
   ['four election time-outs', 4, false],
   ['one election time-out, its link being down,', 1, true],
 ])(
-  'E111 E113 silence of the leader’s node for %s wakes a quiet follower, and it campaigns',
+  'E111 E113 silence from the leader’s node for %s wakes a quiesced follower, which campaigns',
   (_what, factor, isDown) => {
     const node = follower();
     node.heartbeat(true);

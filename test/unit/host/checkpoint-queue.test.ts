@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { CheckpointQueue } from '../../../src/host/host.js';
 
-test('one checkpoint at a time, in the order of asking', () => {
+test('runs one checkpoint at a time, in request order', () => {
   const queue = new CheckpointQueue();
   const lines: string[] = [];
   const finish: (() => void)[] = [];
@@ -23,7 +23,7 @@ test('one checkpoint at a time, in the order of asking', () => {
   expect(lines).toEqual(['start a', 'start b', 'start c', 'start d']);
 });
 
-test('a checkpoint that is over at once lets the next one start', () => {
+test('a checkpoint that finishes immediately lets the next one start', () => {
   const queue = new CheckpointQueue();
   let started = 0;
   let finish = (): void => undefined;

@@ -3,7 +3,7 @@ import { CLOCK_OFFSET_MAX_MS, ClockOffsets } from '../../../src/host/clocks.js';
 
 const WALL = 1_000_000;
 
-/** Peers 2, 3, … whose wall clocks are ahead by so much, heard of at mono 0. */
+/** Peers 2, 3, … whose wall clocks are ahead by the given offsets, sampled at monotonic time 0. */
 function heard(...offsets: number[]): ClockOffsets {
   const clocks = new ClockOffsets();
   for (const [i, offset] of offsets.entries()) clocks.note(i + 2, WALL + offset, 0);
@@ -18,19 +18,19 @@ test('fewer than three clocks decide nothing', () => {
   expect(two.isWrong(WALL, 0)).toBe(false);
 });
 
-test('the own clock counts in the median', () => {
+test('the local clock counts in the median', () => {
   expect(heard(100, 300).medianMs(WALL, 0)).toBe(100);
   expect(heard(-100, 300).medianMs(WALL, 0)).toBe(0);
 });
 
-test('of an even number of clocks the middle one that is nearer to the own clock counts', () => {
+test('with an even number of clocks, the median is the middle clock that is closer to the local one', () => {
   expect(heard(100, 200, 300).medianMs(WALL, 0)).toBe(100);
   expect(heard(-100, -200, -300).medianMs(WALL, 0)).toBe(-100);
   expect(heard(-100, 0, 3_600_000).medianMs(WALL, 0)).toBe(0);
   expect(heard(3, 3_600_000, 3_600_000).clusterWallMs(WALL, 0)).toBe(WALL);
 });
 
-test('a peer counts with the last thing heard from it', () => {
+test('only a peer’s latest sample counts', () => {
   const clocks = heard(1000, 1000);
   clocks.note(2, WALL + 10, 10);
   clocks.note(3, WALL + 10, 10);
@@ -48,14 +48,14 @@ test('E106 a clock far ahead of the median is held back to it', () => {
   expect(clocks.isWrong(WALL, 0)).toBe(true);
 });
 
-test('E106 a jump of the own clock shows at once, before any peer is heard again', () => {
+test('E106 a jump of the local clock is detected immediately, before any new peer sample', () => {
   const clocks = heard(3, -3);
   expect(clocks.isWrong(WALL + 20, 20)).toBe(false);
   expect(clocks.trustedWallMs(WALL + 3_600_020, 20)).toBe(WALL + 23);
   expect(clocks.isWrong(WALL + 3_600_020, 20)).toBe(true);
 });
 
-test('at the bound the own clock is trusted, beyond it not', () => {
+test('the local clock is trusted at the limit, but not beyond it', () => {
   expect(heard(-CLOCK_OFFSET_MAX_MS, -CLOCK_OFFSET_MAX_MS).isWrong(WALL, 0)).toBe(false);
   expect(heard(-CLOCK_OFFSET_MAX_MS, -CLOCK_OFFSET_MAX_MS).trustedWallMs(WALL, 0)).toBe(WALL);
   const beyond = heard(-CLOCK_OFFSET_MAX_MS - 1, -CLOCK_OFFSET_MAX_MS - 1);
@@ -69,13 +69,13 @@ test('a clock far behind keeps its own time, and does not campaign', () => {
   expect(behind.isWrong(WALL, 0)).toBe(true);
 });
 
-test('one mad clock among three changes nothing', () => {
+test('one wildly wrong clock among three changes nothing', () => {
   const clocks = heard(315_000_000_000, 3);
   expect(clocks.isWrong(WALL, 0)).toBe(false);
   expect(clocks.trustedWallMs(WALL, 0)).toBe(WALL);
 });
 
-test('who was not heard of for ten seconds has no say in who leads', () => {
+test('a peer that has been silent for ten seconds has no influence on who leads', () => {
   const clocks = heard(5000, 5000);
   expect(clocks.isWrong(WALL + 9999, 9999)).toBe(true);
   expect(clocks.isWrong(WALL + 10_000, 10_000)).toBe(false);
@@ -86,24 +86,24 @@ describe('long after a peer fell silent', () => {
   const DAY = 86_400_000;
   const HOUR = 3_600_000;
 
-  test('E106 its clock still tells which of two that are in sight is wrong', () => {
+  test('E106 its clock still breaks the tie between two reachable clocks', () => {
     const clocks = heard(0, 0);
     clocks.note(3, WALL + DAY, DAY);
     expect(clocks.trustedWallMs(WALL + DAY + HOUR, DAY)).toBe(WALL + DAY);
     expect(clocks.clusterWallMs(WALL + DAY - HOUR, DAY)).toBe(WALL + DAY);
-    // Both stepped.
+    // Both clocks jumped.
     clocks.note(3, WALL + DAY + HOUR, DAY);
     expect(clocks.trustedWallMs(WALL + DAY + HOUR, DAY)).toBe(WALL + DAY + HOUR);
   });
 
-  test('nobody is kept from leading by it: two clocks to its left and right would both be off', () => {
+  test('its clock keeps no node from leading, since the clocks on both sides of it would count as wrong', () => {
     const clocks = heard(600, 1200);
     clocks.note(3, WALL + DAY + 1200, DAY);
     expect(clocks.isWrong(WALL + DAY, DAY)).toBe(false);
     expect(clocks.isPeerWrong(3, WALL + DAY, DAY)).toBe(false);
   });
 
-  test('the last one that did so counts, and none where no other clock is in sight', () => {
+  test('only the most recently silent peer counts, and none does if no other clock is reachable', () => {
     const clocks = heard(-HOUR, 0, 0);
     clocks.note(3, WALL + 1000, 1000);
     clocks.note(4, WALL + DAY - HOUR, DAY);
@@ -123,7 +123,7 @@ describe('long after a peer fell silent', () => {
 describe('after a jump of all clocks', () => {
   const HOUR = 3_600_000;
 
-  test('E106 those that were last heard before it do not count if the others agree', () => {
+  test('E106 clocks last sampled before the jump do not count if the others agree', () => {
     const clocks = heard(HOUR, HOUR, HOUR, HOUR);
     expect(clocks.clusterWallMs(WALL, 10)).toBe(WALL + HOUR + 10);
     clocks.onJump(10);
@@ -132,7 +132,7 @@ describe('after a jump of all clocks', () => {
     expect(clocks.isWrong(WALL + 20, 20)).toBe(false);
   });
 
-  test('they count while no other clock was heard, or another one disagrees: then only this clock may have jumped', () => {
+  test('they count while no other clock was sampled or another one disagrees, since only the local clock may have jumped', () => {
     const clocks = heard(0, 0, 0, 0);
     clocks.onJump(10);
     expect(clocks.trustedWallMs(WALL + HOUR, 20)).toBe(WALL + 20);

@@ -1,4 +1,4 @@
-/** Nodes whose wall clocks are wrong: who leads, what is stamped, how long keys live, and what is told. */
+/** Nodes with wrong wall clocks: who leads, which timestamps are used, how long keys live, and what is reported. */
 import { describe, expect, test } from 'vitest';
 import { CLOCK_OFFSET_MAX_MS, PATIENCE_MS } from '../../../src/host/clocks.js';
 import { getCommand, incrCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
@@ -6,7 +6,7 @@ import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
 const YEARS_MS = 315_000_000_000;
 
-/** Hosts of one group that is kept awake by a write every 20 ms, which also makes every clock heard. */
+/** Hosts of one group. A write every 20 ms keeps the group awake and makes the nodes exchange their clocks. */
 class ClockHosts extends TestHosts {
   readonly sink = new RecordingSink();
   private token = 0;
@@ -19,7 +19,7 @@ class ClockHosts extends TestHosts {
     this.pass(500);
   }
 
-  /** Lets so much time pass under writes. */
+  /** Advances time while writing. */
   pass(ms: number): void {
     for (let left = ms; left > 0; left -= 20) {
       const leading = this.leading();
@@ -33,7 +33,7 @@ class ClockHosts extends TestHosts {
     return this.nodes.find((node) => node.replica(1).serves);
   }
 
-  /** Has this node lead. */
+  /** Makes this node the leader. */
   leadBy(id: number): TestNode {
     for (let tries = 0; this.leading()?.id !== id; tries++) {
       expect(tries).toBeLessThan(50);
@@ -61,7 +61,7 @@ class ClockHosts extends TestHosts {
 
 describe('a clock that jumps', () => {
   test.each([YEARS_MS, 3_600_000, -3_600_000])(
-    'E106 by %i ms under a leader moves no time, and the leadership to a node whose clock is right',
+    'E106 by %i ms on the leader leaves the log’s time alone, and moves leadership to a node with a correct clock',
     (jumpMs) => {
       const hosts = new ClockHosts(3);
       const old = hosts.leadBy(1);
@@ -77,7 +77,7 @@ describe('a clock that jumps', () => {
       for (const stamp of hosts.stamps()) {
         expect(Math.abs(stamp - honest.wallMs())).toBeLessThan(CLOCK_OFFSET_MAX_MS);
       }
-      // And it does not come back, nor takes it over when asked to, while the clock is wrong.
+      // While its clock is wrong, the node doesn't regain leadership, even on request.
       const leading = hosts.leading() as TestNode;
       leading.replica(1).raft.transferLeader(1);
       leading.host.markDirty(leading.replica(1));
@@ -92,7 +92,7 @@ describe('a clock that jumps', () => {
     },
   );
 
-  test('E88 back never revives an item, nor prolongs what was set before', () => {
+  test('E88 backward never revives an item, or extends an earlier TTL', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     expect(hosts.answer(leader, setCommand('short', 'v', 200), false)).toBe('1: ok');
@@ -103,12 +103,12 @@ describe('a clock that jumps', () => {
     hosts.pass(200);
     expect(hosts.answer(hosts.leading() as TestNode, getCommand('short'), true)).toBe('1: nil');
     expect(hosts.answer(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: "v"');
-    // Two seconds, less the 600 ms that are over, at 90 %, and what the clocks were apart.
+    // Two seconds minus the 600 ms already elapsed, at 90% speed, plus the offset between the clocks.
     hosts.pass(1600 + CLOCK_OFFSET_MAX_MS);
     expect(hosts.answer(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: nil');
   });
 
-  test('forward, when all clocks do, is followed', () => {
+  test('forward is followed if all clocks jump', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(2);
     for (const node of hosts.nodes) node.clock.wallOffsetMs = 3_600_000;
@@ -120,7 +120,7 @@ describe('a clock that jumps', () => {
     expect(Math.abs((hosts.stamps()[0] as number) - leader.clock.wallMs())).toBeLessThan(200);
   });
 
-  test('E106 forward, while a node has long been down, moves no time', () => {
+  test('E106 forward leaves the log’s time alone, even if a node has been down for a long time', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     hosts.peers.isolate(3);
@@ -133,7 +133,7 @@ describe('a clock that jumps', () => {
     expect(Math.abs(stampMs - hosts.node(2).clock.wallMs())).toBeLessThan(CLOCK_OFFSET_MAX_MS);
   });
 
-  test('forward, on a node that knows no two others, is followed, and that is told', () => {
+  test('forward is followed and reported on a node that knows fewer than two other clocks', () => {
     const hosts = new ClockHosts(1);
     const node = hosts.node(1);
     node.clock.wallOffsetMs = 3_600_000;
@@ -143,7 +143,7 @@ describe('a clock that jumps', () => {
     expect(Math.abs((hosts.stamps()[0] as number) - node.clock.wallMs())).toBeLessThan(200);
   });
 
-  test('for less than the patience costs no leadership, and small steps are not told', () => {
+  test('for less than the grace period keeps the leadership, and small steps are not reported', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     leader.clock.wallOffsetMs = 5000;
@@ -154,17 +154,17 @@ describe('a clock that jumps', () => {
     hosts.pass(3000);
     expect(hosts.leading()).toBe(leader);
     expect(leader.count('leaderships_given_up_total')).toBe(0);
-    // The jump of 5 s is told, both ways; the small one is not.
+    // The 5 s jump is reported in both directions. The small one isn't.
     for (const direction of ['forward', 'back']) {
       expect(leader.count('clock_steps_total', { direction })).toBe(1);
     }
   });
 });
 
-test('a leader whose clock is off and who finds no heir with a better one leads on', () => {
+test('a leader with a wrong clock stays the leader if no replica with a better clock is available', () => {
   const hosts = new ClockHosts(3);
   const leader = hosts.leadBy(1);
-  // Three clocks, three opinions: node 2 has the middle one, and is not reached.
+  // All three clocks differ. Node 2 has the median clock, but is unreachable.
   hosts.node(2).clock.wallOffsetMs = 5000;
   hosts.node(3).clock.wallOffsetMs = 10_000;
   hosts.pass(200);
@@ -173,7 +173,7 @@ test('a leader whose clock is off and who finds no heir with a better one leads 
   expect(hosts.leading()).toBe(leader);
 });
 
-test('E87 replicas at +1 h, and with clocks at three times the speed, hold the same at every index', () => {
+test('E87 replicas whose clocks are 1 h ahead or three times as fast have the same state at every index', () => {
   const hosts = new ClockHosts(3, { wallOffsetsMs: [0, 3_600_000, 0], rates: [1, 1, 3] });
   const sink = new RecordingSink();
   let sent = 0;
@@ -197,7 +197,7 @@ test('E87 replicas at +1 h, and with clocks at three times the speed, hold the s
   expect(sink.lines.length).toBeGreaterThan(200);
 });
 
-test('E88 E105 leadership goes from clock to clock: gone is gone, and no key lives longer or shorter than by what they are apart', () => {
+test('E88 E105 across leader changes, expired keys stay expired, and a key’s lifetime is off by at most the clock offset', () => {
   const apartMs = 800;
   const hosts = new ClockHosts(3, { wallOffsetsMs: [0, -400, 400] });
   const honest = hosts.world.clock;
@@ -223,7 +223,7 @@ test('E88 E105 leadership goes from clock to clock: gone is gone, and no key liv
       }
       const isGone = hosts.answer(leading, getCommand('k'), true) === '1: nil';
       if (isGone) goneAtMs ||= honest.monoMs();
-      // Gone is gone, also under the next leader.
+      // An expired key stays expired under the next leader.
       else expect(goneAtMs).toBe(0);
       if (isGone && honest.monoMs() - goneAtMs < 100) hosts.leadBy(from);
       const now = Math.max(...hosts.stamps());
@@ -234,7 +234,7 @@ test('E88 E105 leadership goes from clock to clock: gone is gone, and no key liv
     expect(goneAtMs).toBeGreaterThan(0);
     const livedMs = goneAtMs - setAtMs;
     expect(livedMs).toBeGreaterThan(3000 - apartMs - 50);
-    // Time that is ahead goes on at 90 %, and may have stood still while nobody led.
+    // A log clock that is ahead runs at 90% speed, and may have been paused while there was no leader.
     expect(livedMs).toBeLessThan((3000 + apartMs) / 0.9 + 500);
   }
 });

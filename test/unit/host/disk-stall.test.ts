@@ -1,4 +1,4 @@
-/** E65: a leader whose disk stands still. Its heartbeats go on, so it has to give way by itself. */
+/** E65: a leader with a stalled disk keeps sending heartbeats, so it must give up leadership by itself. */
 import { describe, expect, it } from 'vitest';
 import { RaftFrameWriter } from '../../../src/codec/index.js';
 import { RecordingSink, setCommand } from '../../support/loop/commands.js';
@@ -28,7 +28,7 @@ class Scene {
     node.replica(1).submitWrite(command, 0, command.length, this.sink, this.asked++);
   }
 
-  /** From its next write on the node's disk takes this long. */
+  /** Starting with its next write, the node's disk takes this long. */
   hang(node: TestNode, ms = HANG_MS): void {
     this.hosts.flushMs = (id) => (id === node.id ? ms : 2);
     this.write(node);
@@ -43,7 +43,7 @@ class Scene {
     return this.hosts.peers.frames.filter((f) => f.from === node.id && f.channel === 'raft').length;
   }
 
-  /** The write that hangs is one entry among all; when it is over everybody has everything. */
+  /** The stalled write is an ordinary entry. Once it finishes, all replicas have all entries. */
   expectRecovery(): void {
     this.heal();
     this.hosts.world.run(HANG_MS);
@@ -53,8 +53,8 @@ class Scene {
   }
 }
 
-describe('a disk that stands still', () => {
-  it('E65 under the limit changes nothing: heartbeats go on, the write is answered late', () => {
+describe('a stalled disk', () => {
+  it('E65 below the time limit changes nothing: heartbeats continue, and the write is answered late', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const { term } = leader.replica(1).raft;
@@ -69,7 +69,7 @@ describe('a disk that stands still', () => {
     expect(leader.count('leaderships_given_up_total')).toBe(0);
   });
 
-  it('E65 on the leader: another one leads soon, without a missed heartbeat, and serves', () => {
+  it('E65 on the leader: another replica soon takes over and serves, without a missed heartbeat', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     scene.hang(leader);
@@ -80,7 +80,7 @@ describe('a disk that stands still', () => {
     expect(leader.count('leaderships_given_up_total')).toBe(1);
     scene.write(next);
     hosts.world.run(100);
-    // The one that hangs was replicated, so it is committed; its answer waits for the disk that it was asked from.
+    // The stalled write was replicated and is committed, but its reply waits for the disk of the node that received it.
     expect(scene.sink.lines).toEqual(['0: ok', '2: ok']);
     scene.expectRecovery();
     expect(scene.sink.lines).toContain('1: ok');
@@ -102,13 +102,13 @@ describe('a disk that stands still', () => {
     hosts.peers.isolate(next.id);
     leader.roles.length = 0;
     hosts.world.run(1000);
-    // The third one asks for votes, in vain; this one only follows its terms.
+    // The third replica requests votes without success. This one only adopts its terms.
     expect(new Set(leader.roles.map(({ change }) => change.role))).toEqual(new Set(['follower']));
     hosts.peers.healAll();
     scene.expectRecovery();
   });
 
-  it('E65 when nobody takes the leadership over, the leader steps down and the others elect', () => {
+  it('E65 if no replica takes over, the leader steps down and the others hold an election', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     for (const node of hosts.nodes) {
@@ -124,13 +124,13 @@ describe('a disk that stands still', () => {
     scene.expectRecovery();
   });
 
-  it('E65 a leader without whom there is no quorum keeps its place', () => {
+  it('E65 a leader that is needed for the quorum stays the leader', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const away = hosts.node((leader.id % 3) + 1);
     hosts.peers.isolate(away.id);
     hosts.world.run(500);
-    // The other follower's disk hangs, too: it holds nothing of the write.
+    // The other follower's disk also hangs, so it hasn't stored the write.
     hosts.flushMs = (id) => (id === away.id ? 2 : 3000);
     scene.write(leader);
     hosts.world.run(2500);
@@ -139,7 +139,7 @@ describe('a disk that stands still', () => {
     scene.expectRecovery();
   });
 
-  it('E65 a sole voter has nobody to hand over to', () => {
+  it('E65 a sole voter has no replica to transfer leadership to', () => {
     const scene = new Scene(1);
     scene.hang(scene.leader);
     scene.hosts.world.run(5000);
@@ -147,7 +147,7 @@ describe('a disk that stands still', () => {
     scene.expectRecovery();
   });
 
-  it('E65 on a follower it holds nobody up', () => {
+  it('E65 on a follower delays no other replica', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const slow = hosts.node((leader.id % 3) + 1);

@@ -1,4 +1,4 @@
-/** One group has more writes than the disk takes. The other groups of the node don't wait for it. */
+/** One group gets more writes than the disk can handle. The node's other groups must not wait for it. */
 import { expect, test } from 'vitest';
 import type { CommandSink } from '../../../src/group/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
@@ -8,7 +8,7 @@ const HOT = 1;
 const OTHERS = [2, 3, 4, 5];
 const FLUSH_MS = 4;
 const VALUE = new Uint8Array(100_000);
-/** Five times what a turn takes. */
+/** Five times as many as one turn accepts. */
 const WRITES_AT_ONCE = 50;
 
 /** Each answered write is followed by another one. */
@@ -27,7 +27,7 @@ function flood(node: TestNode): { answered: number } {
   return count;
 }
 
-test('E85 a group that floods its node keeps no other from being written and read', () => {
+test('E85 a group that floods its node does not block other groups’ reads and writes', () => {
   const hosts = new TestHosts(1, { raft: { uncommittedBytesMax: 64 << 20 } });
   hosts.flushMs = () => FLUSH_MS;
   for (const group of [HOT, ...OTHERS]) hosts.addGroup(group);
@@ -45,7 +45,7 @@ test('E85 a group that floods its node keeps no other from being written and rea
       node.replica(group).submitWrite(write, 0, write.length, sink, group);
       node.replica(group).submitRead(read, 0, read.length, sink, 10 * group);
     }
-    // The write that is under way, the hot group's turn, and their own.
+    // Wait for the write in flight, the hot group's turn, and their own write.
     hosts.world.run(3 * FLUSH_MS);
     expect(sink.lines.length).toBe(2 * OTHERS.length);
     expect(count.answered).toBeGreaterThan(before);

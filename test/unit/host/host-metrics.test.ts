@@ -1,4 +1,4 @@
-/** Writes that come again in their session are counted when somebody scrapes: each once, whatever became of the state since. */
+/** Duplicate session writes are counted at scrape time. Each counts once, even if the state has been replaced since. */
 import { expect, test } from 'vitest';
 import { type Counter, MetricsRegistry } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
@@ -8,7 +8,7 @@ import { incrCommand, RecordingSink } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { chunksOf, cmd, KvDriver } from '../kv/kv-driver.js';
 
-/** As a page of figures is made: family by family. */
+/** Collects the metrics one family at a time, as a scrape does. */
 function scraped(registry: MetricsRegistry, wanted: string): number {
   let value = NaN;
   for (const { name, cells, read } of registry.list()) {
@@ -18,7 +18,7 @@ function scraped(registry: MetricsRegistry, wanted: string): number {
   return value;
 }
 
-test('duplicates of sessions are counted once, also when a checkpoint took the place of the state', () => {
+test('session duplicates are counted once, even after a checkpoint replaced the state', () => {
   const t = new ReplicaUnderTest().lead();
   const registry = new MetricsRegistry();
   const replicas = new Map<number, Replica>([[1, t.replica]]);

@@ -1,4 +1,4 @@
-/** Hosts of several nodes, wired in memory: election, replication, failure, catching up; and what they drop. */
+/** Several hosts connected in memory: elections, replication, failures, catching up, and dropped messages. */
 import { expect, test } from 'vitest';
 import { decodeRaftFrame, RaftFrameWriter } from '../../../src/codec/index.js';
 import type { Message } from '../../../src/raft/index.js';
@@ -53,7 +53,7 @@ test.each([2, 3])('%i nodes elect one leader, replicate to all and answer', (cou
   expect([...leaders]).toEqual([leader.id]);
 });
 
-test('E108 of two groups whose rounds share a frame only that is confirmed in which the peer is still in the term', () => {
+test('E108 when two groups’ rounds share a frame, only the group whose peer is still in the same term is confirmed', () => {
   const hosts = new TestHosts(3, { remember: true });
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();
@@ -63,7 +63,7 @@ test('E108 of two groups whose rounds share a frame only that is confirmed in wh
   hosts.world.run(50);
   const peer = hosts.node((leader.id % 3) + 1);
   for (const other of hosts.nodes) if (other !== leader && other !== peer) hosts.peers.isolate(other.id);
-  // A candidate that is gone again brought the peer's replica of group 1 into a later term.
+  // A candidate that has since disappeared moved the peer's replica of group 1 to a later term.
   const { term } = leader.replica(1).raft;
   const vote = { from: leader.id, to: peer.id, term: term + 5, lastIndex: 0, lastTerm: 0, transfer: true };
   peer.replica(1).step(makeMessage('vote', vote));
@@ -119,7 +119,7 @@ test('E102 commands that come while a write is in flight share the next one', ()
   expect(sink.lines).toEqual(Array.from({ length: 101 }, (_, i) => `${i}: ok`));
 });
 
-test('the majority goes on when the leader is cut off; the old leader acknowledges nothing', () => {
+test('the majority continues when the leader is partitioned; the old leader acknowledges nothing', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();
@@ -146,7 +146,7 @@ test('the majority goes on when the leader is cut off; the old leader acknowledg
   expect(old.machines.get(1)?.itemCount).toBe(2);
 });
 
-test('a follower that was away catches up by log', () => {
+test('a follower that was offline catches up from the log', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();
@@ -164,7 +164,7 @@ test('a follower that was away catches up by log', () => {
   expect(away.machines.get(1)?.itemCount).toBe(300);
 });
 
-test('E55 a follower behind a cut log catches up by snapshot, and replicates on', () => {
+test('E55 a follower behind a truncated log catches up from a snapshot, and continues to replicate', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 20 });
   hosts.start();
@@ -186,7 +186,7 @@ test('E55 a follower behind a cut log catches up by snapshot, and replicates on'
   for (const node of hosts.nodes) expect(node.fatals).toEqual([]);
 });
 
-test('E59 a snapshot whose link breaks again and again arrives in the end', () => {
+test('E59 a snapshot eventually arrives even if its link breaks repeatedly', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 20 });
   hosts.start();
@@ -210,7 +210,7 @@ test('E59 a snapshot whose link breaks again and again arrives in the end', () =
   for (const node of hosts.nodes) expect(node.fatals).toEqual([]);
 });
 
-test('E100 malformed frames are dropped and counted, and the node goes on', () => {
+test('E100 malformed frames are dropped and counted, and the node keeps running', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();
@@ -251,7 +251,7 @@ test('E24 messages for another replica, of another sender, or of an unknown grou
   expect(node.replica(1).raft.term).toBe(99);
 });
 
-test('messages from and for replicas that were removed are counted as kept out', () => {
+test('messages from and to removed replicas are counted as fenced', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   const node = hosts.node(1);
@@ -269,11 +269,11 @@ test('messages from and for replicas that were removed are counted as kept out',
   node.store.tombstones.set(2, 1);
   say({}, 2);
   expect(fenced()).toBe(2);
-  say({ to: 7 }, 2); // one that may be born yet
+  say({ to: 7 }, 2); // a replica that may still be created
   expect(fenced()).toBe(2);
 });
 
-test('E63 a failed write ends the process, and nothing of it was acknowledged', () => {
+test('E63 after a failed write the process exits, and none of the write was acknowledged', () => {
   const hosts = new TestHosts(1);
   hosts.addGroup(1);
   hosts.start();
@@ -294,7 +294,7 @@ test('a node whose clock is far off its peers’ does not campaign', () => {
   hosts.node(1).replica(1).raft.campaign();
   hosts.node(1).host.markDirty(hosts.node(1).replica(1));
   expect(hosts.leader(1).id).toBe(1);
-  // Node 3 has heard node 1 only; here it hears of node 2's clock as well.
+  // Node 3 only has a sample of node 1's clock. Give it one of node 2's clock, too.
   const off = hosts.node(3);
   off.host.clockOffsets.note(2, hosts.node(2).clock.wallMs(), off.clock.monoMs());
   off.roles.length = 0;
@@ -304,10 +304,10 @@ test('a node whose clock is far off its peers’ does not campaign', () => {
   expect(off.roles.map(({ change }) => change.role).filter((role) => role !== 'follower')).toEqual([]);
 });
 
-test('E106 a leader whose clock is years ahead stamps by the median', () => {
+test('E106 a leader whose clock is years ahead takes its timestamps from the median clock', () => {
   const hosts = new TestHosts(3, { wallOffsetsMs: [315_000_000_000, 0, 0] });
   hosts.addGroup(1);
-  // Every node has heard of the others' clocks before anybody leads.
+  // Every node has samples of the other clocks before the first election.
   for (const node of hosts.nodes) {
     for (const other of hosts.nodes) {
       if (other !== node) node.host.clockOffsets.note(other.id, other.clock.wallMs(), node.clock.monoMs());
@@ -324,7 +324,7 @@ test('E106 a leader whose clock is years ahead stamps by the median', () => {
   expect(Math.abs(stamp - hosts.node(2).clock.wallMs())).toBeLessThan(1000);
 });
 
-test('a replica that ended with something left to say keeps its host from no rest', () => {
+test('a replica that stopped with unsent messages does not keep its host busy', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();
@@ -342,7 +342,7 @@ test('a replica that ended with something left to say keeps its host from no res
   expect(hosts.world.loop.eventsRun - before).toBeLessThan(500);
 });
 
-test('stopping a host answers what waits, and it is silent from then on', () => {
+test('stopping a host answers waiting commands, and the host sends nothing afterward', () => {
   const hosts = new TestHosts(3, { remember: true });
   hosts.addGroup(1);
   hosts.start();
@@ -361,7 +361,7 @@ test('stopping a host answers what waits, and it is silent from then on', () => 
   expect(sink.lines).toHaveLength(2);
 });
 
-test('a frame that tells of a newer map is passed on', () => {
+test('a frame that announces a newer map is passed on', () => {
   const hosts = new TestHosts(2);
   hosts.addGroup(1);
   const writer = new RaftFrameWriter();

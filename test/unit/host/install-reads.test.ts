@@ -1,4 +1,4 @@
-/** Goal: reads that any replica may answer see the old state or the new one while a snapshot is installed, or are refused. */
+/** Goal: while a snapshot is being installed, follower reads see the old state, see the new state, or are rejected. */
 import { Consistency } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
@@ -7,7 +7,7 @@ import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
 const STALE = readFlags(Consistency.stale, 60_000);
 
-/** A follower that missed more than the log keeps, and is about to hear of it again. */
+/** A follower that missed more entries than the log retains, and is about to reconnect. */
 function lagging(): { hosts: TestHosts; away: TestNode } {
   const hosts = new TestHosts(3, { seed: 1 });
   hosts.addGroup(1, { bytes: 1 << 30, entries: 20 });
@@ -45,7 +45,7 @@ test.each([
   const read = (): void => {
     if (replica.servesAnyReads) replica.submitRead(get, 0, get.length, sink, ++token, flags);
   };
-  // Also in the turn in which the core hears that the file is there.
+  // Also read during the turn in which the Raft core learns that the file has arrived.
   const step = replica.step.bind(replica);
   replica.step = (message) => {
     const verdict = step(message);
@@ -61,7 +61,7 @@ test.each([
   const answers = sink.lines.filter((line) => !line.includes('refused'));
   expect(answers.filter((line) => !line.endsWith(': "1"'))).toEqual([]);
   expect(answers.length).toBeGreaterThan(1000);
-  // Those that were here when it began go to the leader.
+  // Reads that were pending when the installation began are sent to the leader.
   const refused = sink.lines.filter((line) => line.includes('refused'));
   expect(refused.length).toBeGreaterThan(0);
   expect(refused.filter((line) => !/refused (NOT_LEADER|TOO_STALE)/.test(line))).toEqual([]);

@@ -70,7 +70,7 @@ describe('large values', () => {
 });
 
 describe('the tail of a log', () => {
-  it('gives its entries up when all followers have them, and keeps them for one that is behind', () => {
+  it('releases entries once all followers have them, and keeps them for a lagging follower', () => {
     const hosts = startHosts([1]);
     const leader = hosts.leader(1);
     const sink = new RecordingSink();

@@ -1,6 +1,7 @@
 /**
- * Goal: whatever asks for a leader transfer, the leadership never goes to a suspect replica, nor to a node that would refuse it.
- * Method: real hosts whose node 1 leads, and one reason after the other why another node is no transferee.
+ * Goal: whatever triggers a leader transfer, leadership never goes to a suspect replica or to a node that would reject
+ * it.
+ * Method: real hosts with node 1 as the leader. Each case makes another node ineligible for a different reason.
  */
 import { describe, expect, it } from 'vitest';
 import type { LeaderTransferRequest } from '../../../src/host/index.js';
@@ -32,7 +33,7 @@ function ledByOne(nodes = 3, suspect = 0): { hosts: TestHosts; one: TestNode } {
   return { hosts, one };
 }
 
-/** The node's replica is told to lead, and doesn't. */
+/** Makes the node's replica ignore requests to take over leadership. */
 function ignoreTransfers(node: TestNode): void {
   const { raft } = node.replica(1);
   const step = raft.step.bind(raft);
@@ -44,7 +45,7 @@ function begin(node: TestNode, request: LeaderTransferRequest): number {
 }
 
 describe.each(REASONS)('a transfer for the reason %s', (reason) => {
-  it('never goes to a suspect replica, also when it is asked for by name', () => {
+  it('never goes to a suspect replica, even if it is requested by name', () => {
     const { one } = ledByOne(3, 2);
     expect(begin(one, { reason, to: 2 })).toBe(0);
     expect(begin(one, { reason })).toBe(3);
@@ -77,7 +78,7 @@ describe.each(REASONS)('a transfer for the reason %s', (reason) => {
   });
 });
 
-it('one transfer is under way at a time, and it is counted by its reason', () => {
+it('only one transfer is in progress at a time, and it is counted by reason', () => {
   const { one } = ledByOne();
   expect(begin(one, { reason: 'move', except: [2] })).toBe(3);
   expect(begin(one, { reason: 'shutdown' })).toBe(0);
@@ -85,7 +86,7 @@ it('one transfer is under way at a time, and it is counted by its reason', () =>
   expect(one.count('leaderships_given_up_total')).toBe(1);
 });
 
-it('a replica that did not take the leadership is asked again after longer and longer times', () => {
+it('a replica that did not take over is retried with increasing delays', () => {
   const { hosts, one } = ledByOne(2);
   ignoreTransfers(hosts.node(2));
   const triedAtMs: number[] = [];
@@ -96,7 +97,7 @@ it('a replica that did not take the leadership is asked again after longer and l
   }
   const waits = triedAtMs.slice(1).map((atMs, i) => Math.round((atMs - (triedAtMs[i] as number)) / 1000));
   expect(waits).toEqual([1, 2, 4, 8, 16, 32]);
-  // A node that stops has no time for that.
+  // A node that is shutting down doesn't wait for the delay.
   hosts.world.run(1000);
   expect(begin(one, { reason: 'shutdown' })).toBe(2);
 });

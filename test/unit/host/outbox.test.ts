@@ -62,7 +62,7 @@ test('one frame for each peer and turn, with the messages of all groups in order
   ]);
 });
 
-test('a turn without messages sends nothing, and the next turn begins afresh', () => {
+test('a turn without messages sends nothing, and the next turn starts with an empty frame', () => {
   const { outbox, frames, headers } = recording();
   outbox.flush();
   outbox.add(2, 1, makeMessage('heartbeat', { to: 2 }));
@@ -84,7 +84,7 @@ test('a peer that is only touched gets an empty frame', () => {
   expect(frames).toEqual([{ to: 2, node: 1, messages: [] }]);
 });
 
-test('a frame that grew past its limit leaves early, and nothing is lost or repeated', () => {
+test('a frame that exceeds its limit is sent early, and nothing is lost or repeated', () => {
   const { outbox, frames } = recording();
   for (let group = 1; group <= 10; group++) outbox.add(2, group, appendOf(100_000));
   expect(frames.length).toBeGreaterThan(1);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { PeerDiskStatus } from '../../../src/host/disk-health.js';
 
-test('E63 a node counts as short of disk for a while after there is room again; of others their last word counts', () => {
+test('E63 a node counts as low on disk for a while after space is freed; for peers, the latest report counts', () => {
   let nowMs = 0;
   let hasRoom = true;
   const room = new PeerDiskStatus({ monoMs: () => nowMs, wallMs: () => nowMs }, () => hasRoom);

@@ -3,7 +3,7 @@ import type { Replica } from '../../../src/group/index.js';
 import { PersistQueue } from '../../../src/host/turn-loop.js';
 import { makeMessage } from '../../support/raft/builders.js';
 
-/** Writes down what replicas are told and what leaves, in one list. */
+/** Records notifications to replicas and outgoing messages in one list. */
 class Recorder {
   readonly lines: string[] = [];
   readonly durability = new PersistQueue((replica, message) =>
@@ -28,7 +28,7 @@ function to(node: number): ReturnType<typeof makeMessage>[] {
   return [makeMessage('heartbeat_response', { to: node })];
 }
 
-test('what is persisted waits for its write, and messages leave behind it', () => {
+test('a Ready waits for its write, and its messages are sent afterward', () => {
   const r = new Recorder();
   const a = r.replica('a');
   const b = r.replica('b');
@@ -41,7 +41,7 @@ test('what is persisted waits for its write, and messages leave behind it', () =
   expect(r.take()).toEqual(['a persisted 2', 'b persisted 1', 'send a 2', 'send b 3', 'send a 4']);
 });
 
-test('E102 what comes while a write is in flight waits for the next one', () => {
+test('E102 a Ready that arrives while a write is in flight waits for the next write', () => {
   const r = new Recorder();
   const a = r.replica('a');
   r.durability.add(a, 1, true, to(2));
@@ -54,7 +54,7 @@ test('E102 what comes while a write is in flight waits for the next one', () => 
   expect(r.take()).toEqual(['a persisted 2', 'send a 3']);
 });
 
-test('E102 a Ready without anything to persist waits for nothing when its replica has nothing under way', () => {
+test('E102 a Ready with nothing to persist does not wait if its replica has no write in flight', () => {
   const r = new Recorder();
   const a = r.replica('a');
   const b = r.replica('b');
@@ -79,7 +79,7 @@ test('E102 a Ready without anything to persist waits for its own replica’s ear
   expect(r.take()).toEqual(['a persisted 3', 'send a 2', 'send a 3', 'send a 4']);
 });
 
-test('E102 it waits for the newest write that holds one of its replica’s, not for an older one in flight', () => {
+test('E102 a Ready waits for the newest write with its replica’s data, not for an older write in flight', () => {
   const r = new Recorder();
   const a = r.replica('a');
   r.durability.add(a, 1, true, []);
@@ -93,7 +93,7 @@ test('E102 it waits for the newest write that holds one of its replica’s, not 
   expect(r.take()).toEqual(['a persisted 3', 'send a 5']);
 });
 
-test('E102 two writes in flight are an error of ours', () => {
+test('E102 two writes in flight are an internal error', () => {
   const r = new Recorder();
   r.durability.onWriteStarted();
   expect(() => r.durability.onWriteStarted()).toThrow('a log write is already in flight');

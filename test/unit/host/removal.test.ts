@@ -1,4 +1,4 @@
-/** Nothing of a replica is left at its host once it was removed. */
+/** A host keeps nothing of a removed replica. */
 import { setImmediate as macrotask } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -12,7 +12,7 @@ function write(node: TestNode, sink: RecordingSink, token: number): void {
   node.replica(1).submitWrite(command, 0, command.length, sink, token);
 }
 
-/** Groups that a node's frames speak of. */
+/** The groups that appear in a node's frames. */
 function groupsSaid(hosts: TestHosts, node: number): Set<number> {
   const groups = new Set<number>();
   for (const frame of hosts.peers.frames) {
@@ -30,7 +30,7 @@ function collectGarbage(): void {
   (runInNewContext('gc') as () => void)();
 }
 
-test('E84 a removed replica answers what waits, and then gets no tick, says nothing and takes no turn', () => {
+test('E84 a removed replica answers waiting commands, and then gets no ticks or turns and sends nothing', () => {
   const hosts = new TestHosts(3, { remember: true });
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();
@@ -51,9 +51,9 @@ test('E84 a removed replica answers what waits, and then gets no tick, says noth
   write(leader, sink, 2);
   host.removeReplica(1);
   expect(sink.lines).toEqual(['1: ok', `2 refused UNAVAILABLE ${leader.id}: set a=2`]);
-  hosts.world.run(50); // what stood on this turn's list
+  hosts.world.run(50); // work that was already scheduled for this turn
   [calls, hosts.peers.frames.length] = [0, 0];
-  // The others go on without it, and speak to it: all that is dropped.
+  // The other replicas continue without it. Their messages to it are dropped.
   const next = hosts.leader(1, leader.id);
   write(next, sink, 3);
   hosts.world.until(() => sink.lines.length === 3, 'written without it');
@@ -64,7 +64,7 @@ test('E84 a removed replica answers what waits, and then gets no tick, says noth
   expect([...host.all()].map(({ group }) => group)).toEqual([2]);
 });
 
-test('E84 nothing of the host holds on to a removed replica: its memory is free', async () => {
+test('E84 the host keeps no reference to a removed replica, so its memory is freed', async () => {
   const hosts = new TestHosts(1);
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();

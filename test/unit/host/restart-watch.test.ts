@@ -1,8 +1,8 @@
-/** What counts as a node being started again, and for how long. */
+/** When a node counts as restarting, and for how long. */
 import { expect, test } from 'vitest';
 import { RestartWatch } from '../../../src/host/host.js';
 
-test('from the end of a process until the node was heard again and had time to catch up', () => {
+test('a restart lasts from the process’s exit until the node has reconnected and had time to catch up', () => {
   const watch = new RestartWatch();
   expect(watch.isUnderWay(1000)).toBe(false);
   watch.onProcessEnded(5000);
@@ -11,13 +11,13 @@ test('from the end of a process until the node was heard again and had time to c
   expect([watch.isUnderWay(9999), watch.isUnderWay(10_000)]).toEqual([true, false]);
 });
 
-test('a node that stays away is not waited for', () => {
+test('a node that stays down is not waited for', () => {
   const watch = new RestartWatch();
   watch.onProcessEnded(0);
   expect([watch.isUnderWay(9999), watch.isUnderWay(10_000)]).toEqual([true, false]);
 });
 
-test('one restart soon after another counts as well: only what was waited for is used up', () => {
+test('a restart soon after another also counts, since only the time spent waiting is used up', () => {
   const watch = new RestartWatch();
   for (const atMs of [5_000, 22_000]) {
     watch.onProcessEnded(atMs);
@@ -26,7 +26,7 @@ test('one restart soon after another counts as well: only what was waited for is
   }
 });
 
-test('nodes that are started again one after the other: each counts', () => {
+test('each node of a rolling restart counts', () => {
   const watch = new RestartWatch();
   for (let node = 0; node < 5; node++) {
     const atMs = node * 9_000;
@@ -36,7 +36,7 @@ test('nodes that are started again one after the other: each counts', () => {
   }
 });
 
-test('nodes that come and go without end: half of each minute at most', () => {
+test('endlessly flapping nodes count as restarting for at most half of each minute', () => {
   const watch = new RestartWatch();
   let seconds = 0;
   for (let second = 0; second < 600; second++) {

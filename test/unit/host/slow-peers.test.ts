@@ -1,4 +1,4 @@
-/** What a slow, deaf, suspect or lying peer costs the others: bounded memory, and nothing else. */
+/** A slow, unresponsive, suspect or misbehaving peer costs the other nodes only a bounded amount of memory. */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter } from '../../../src/base/index.js';
 import {
@@ -21,8 +21,8 @@ function writes(hosts: TestHosts, node: TestNode, sink: RecordingSink, count: nu
   }
 }
 
-describe('a follower that takes nothing', () => {
-  it('E35 holds up nobody, and costs the leader no more than a window and the tail of its log', () => {
+describe('a follower that accepts nothing', () => {
+  it('E35 delays no other replica, and costs the leader at most one window and its log tail', () => {
     const hosts = new TestHosts(3);
     hosts.addGroup(1);
     hosts.start();
@@ -48,7 +48,7 @@ describe('a follower that takes nothing', () => {
 });
 
 describe('a suspect replica', () => {
-  it('E103 gives no vote and no acknowledgement: of three, the other two decide, and one of them alone does not', () => {
+  it('E103 never votes or acknowledges, so a group of three needs both other replicas', () => {
     const hosts = new TestHosts(3, { remember: true });
     const voters = [1, 2, 3];
     for (const node of hosts.nodes) {
@@ -73,7 +73,7 @@ describe('a suspect replica', () => {
         onMessage: (_group, message) => void said.add(message.type),
       });
     }
-    expect([...said]).toEqual(['suspect']); // it asks to be replaced, and says nothing else
+    expect([...said]).toEqual(['suspect']); // it only asks to be replaced
     expect(hosts.node(3).replica(1).raft.commit).toBe(0);
     const gauge = hosts
       .node(3)
@@ -83,7 +83,7 @@ describe('a suspect replica', () => {
   });
 });
 
-describe('a sender of snapshots that lies', () => {
+describe('a misbehaving snapshot sender', () => {
   const bytes = 300_000;
   const offerOf = (transfer: number, index = 50): BulkFrame => ({
     kind: 'offer',
@@ -128,7 +128,7 @@ describe('a sender of snapshots that lies', () => {
     bytes: new Uint8Array(length),
   });
 
-  it('E54 chunks that are lost, repeated, out of order or too many end the transfer; the next goes on or begins anew', () => {
+  it('E54 lost, repeated, reordered or excess chunks abort the transfer; the next one resumes or restarts', () => {
     for (const wrong of [chunk(1, 20_000, 10_000), chunk(1, 0, 10_000), chunk(1, 10_000, bytes)]) {
       const { send, answers, node } = receiver();
       send(offerOf(1));
@@ -148,7 +148,7 @@ describe('a sender of snapshots that lies', () => {
     }
   });
 
-  it('E54 a file that is complete and wrong is thrown away, and nothing of it is loaded', () => {
+  it('E54 a complete but corrupt file is discarded, and none of it is loaded', () => {
     const { send, answers, node, hosts } = receiver();
     send(offerOf(1));
     for (let at = 0; at < bytes; at += 100_000) send(chunk(1, at, 100_000));
@@ -159,7 +159,7 @@ describe('a sender of snapshots that lies', () => {
     expect([node.replica(1).appliedIndex, node.replica(1).snapshotsInstalled]).toEqual([0, 0]);
   });
 
-  it('E54 an offer from an old leader is refused', () => {
+  it('E54 an offer from an old leader is rejected', () => {
     const { send, answers, node } = receiver();
     node.replica(1).raft.step({
       type: 'heartbeat',
@@ -176,7 +176,7 @@ describe('a sender of snapshots that lies', () => {
     ]);
   });
 
-  it('E59 a sender that falls silent gives its place up after a while, and what came stays', () => {
+  it('E59 a silent sender loses its slot after a while, and the received data is kept', () => {
     const { send, answers, node, hosts } = receiver();
     hosts.start();
     send(offerOf(1));

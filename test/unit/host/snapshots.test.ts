@@ -1,4 +1,4 @@
-/** Snapshots between whole hosts: at a rate, under load, over links that break, from files that are bad. */
+/** Snapshots between complete hosts: rate limits, load, broken links and corrupt files. */
 import { expect, test, vi } from 'vitest';
 import type { StreamStatus } from '../../../src/group/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
@@ -11,7 +11,7 @@ class Scene {
   readonly hosts: TestHosts;
   readonly sink = new RecordingSink();
   readonly leader: TestNode;
-  /** Cut off at first. */
+  /** Partitioned at the start. */
   readonly away: TestNode;
   private asked = 0;
 
@@ -24,7 +24,7 @@ class Scene {
     this.hosts.peers.isolate(this.away.id);
   }
 
-  /** So many values, each of `VALUE_BYTES`, one after the other, over `keys` keys. */
+  /** Writes `count` values of `VALUE_BYTES` each, one at a time, across `keys` keys. */
   fill(count: number, keys: number, pauseMs = 4): void {
     for (let i = 0; i < count; i++) {
       this.write(keys);
@@ -56,7 +56,7 @@ class Scene {
   }
 }
 
-test('E115 a snapshot comes at its rate, and its progress can be seen', () => {
+test('E115 a snapshot is sent at the configured rate, and its progress is visible', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 }, 400_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -83,7 +83,7 @@ test('E115 a snapshot comes at its rate, and its progress can be seen', () => {
   scene.expectSound();
 });
 
-test('what a snapshot takes the place of has given its memory back before that is loaded', () => {
+test('the old state’s memory is released before a snapshot is loaded', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   const { world, peers } = scene.hosts;
   const replica = scene.away.replica(1);
@@ -102,7 +102,7 @@ test('what a snapshot takes the place of has given its memory back before that i
   scene.expectSound();
 });
 
-test('E59 a stream whose link breaks goes on where it was: nothing is sent twice but what was on its way', () => {
+test('E59 a stream resumes after its link breaks, and only data that was in flight is sent twice', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 }, 400_000);
   scene.fill(80, 60);
   const { world, peers } = scene.hosts;
@@ -123,14 +123,14 @@ test('E59 a stream whose link breaks goes on where it was: nothing is sent twice
     .filter((frame): frame is Extract<BulkFrame, { kind: 'offer' }> => frame.kind === 'offer');
   const total = offers[0]?.bytes ?? 0;
   expect(new Set(offers.map((offer) => offer.snapshot.index)).size).toBe(1);
-  // A window at most was on its way at each break.
+  // At most one window was in flight at each break.
   expect(scene.bulkBytes()).toBeLessThan(total + 4 * 300_000);
   expect(scene.restarts()).toBe(0);
   world.until(() => scene.hosts.agree(1), 'all agree');
   scene.expectSound();
 });
 
-test('E115 a stream slower than the writes gets more of the log with every restart, and ends', () => {
+test('E115 a stream that is slower than the writes retains more log with every restart, and finishes', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8, logBytesMax: 200_000 }, 500_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -152,7 +152,7 @@ test('E115 a stream slower than the writes gets more of the log with every resta
   scene.expectSound();
 });
 
-test('E115 a stream that can not win says so, keeps a bounded log, and tries more and more rarely', () => {
+test('E115 a stream that cannot catch up reports that, keeps the log bounded, and retries with increasing delays', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8, logBytesMax: 100_000 }, 100_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -169,13 +169,13 @@ test('E115 a stream that can not win says so, keeps a bounded log, and tries mor
   expect(scene.restarts()).toBeLessThan(30);
   expect(scene.stream()?.restarts).toBe(scene.restarts());
   expect(logBytesMax).toBeLessThan(8 * 100_000 + 700_000);
-  // The load ends: it gets there.
+  // Once the load stops, the follower catches up.
   world.until(() => scene.away.replica(1).snapshotsInstalled > 0, 'a snapshot is installed', 60_000);
   world.until(() => scene.hosts.agree(1), 'all agree');
   scene.expectSound();
 });
 
-test('E55 the log behind a snapshot stays until its receiver has caught up with it', () => {
+test('E55 the log after a snapshot is retained until the receiver has caught up', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8 }, 500_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -192,14 +192,14 @@ test('E55 the log behind a snapshot stays until its receiver has caught up with 
   world.until(() => scene.hosts.agree(1), 'all agree');
   expect(scene.away.replica(1).snapshotsInstalled).toBe(1);
   expect(scene.restarts()).toBe(0);
-  // Then it goes.
+  // After that, the log is truncated.
   scene.fill(20, 60);
   world.run(3000);
   expect(scene.leader.store.logBytes(1)).toBeLessThan(600_000);
   scene.expectSound();
 });
 
-test('E58 a checkpoint that can not be read is not sent again and again: another one is written', () => {
+test('E58 an unreadable checkpoint is replaced with a new one instead of being retried', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { leader, away } = scene;
@@ -222,7 +222,7 @@ test('E58 a checkpoint that can not be read is not sent again and again: another
   scene.expectSound();
 });
 
-test('E58 a checkpoint that the receiver finds damaged is not sent again: another one is written in its place', () => {
+test('E58 a checkpoint that the receiver finds corrupt is replaced with a new one instead of being resent', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { leader, away } = scene;
@@ -246,14 +246,14 @@ test('E58 a checkpoint that the receiver finds damaged is not sent again: anothe
   scene.expectSound();
 });
 
-test('E59 a snapshot was installed, and all that said so is lost: the leader that offers it again is told, and goes on', () => {
+test('E59 if all acknowledgements of an installed snapshot are lost, the leader learns of it on its next offer, and continues', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
-  // Less than a window: the whole file comes without an acknowledgement.
+  // The file is smaller than a window, so it's sent without any acknowledgement.
   scene.fill(80, 20);
   const { hosts, away, leader } = scene;
   hosts.peers.healAll();
   hosts.world.until(() => scene.bulkBytes() > 0, 'the stream begins');
-  // What it says from now on doesn't arrive.
+  // From now on, the follower's messages don't arrive.
   hosts.peers.latencyMs = (from) => (from === away.id ? 1000 : 1);
   hosts.world.until(() => away.replica(1).snapshotsInstalled > 0, 'a snapshot is installed');
   hosts.peers.isolate(away.id);
@@ -267,7 +267,7 @@ test('E59 a snapshot was installed, and all that said so is lost: the leader tha
   scene.expectSound();
 });
 
-test('a leader that is deposed in the middle of a stream holds no log for it any more', () => {
+test('a leader that is deposed during a stream stops retaining log entries for it', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8 }, 100_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -283,7 +283,7 @@ test('a leader that is deposed in the middle of a stream holds no log for it any
   scene.expectSound();
 });
 
-test('E63 a snapshot that would fill the disk is refused, and taken once there is room', () => {
+test('E63 a snapshot that would fill the disk is rejected, and accepted once there is space', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { hosts, away } = scene;
@@ -293,7 +293,7 @@ test('E63 a snapshot that would fill the disk is refused, and taken once there i
   expect([away.replica(1).snapshotsInstalled, away.host.receiving(1)]).toEqual([0, null]);
   expect(scene.bulkBytes()).toBe(0);
   const offers = hosts.peers.frames.filter((f) => f.channel === 'bulk' && f.to === away.id).length;
-  expect(offers).toBeLessThan(30); // more and more rarely
+  expect(offers).toBeLessThan(30); // retries back off
   expect(scene.stream()?.refusal).toBe('');
   hosts.world.run(170_000);
   expect(scene.stream()?.refusal).toMatch(/^not enough disk space for \d+ bytes/);

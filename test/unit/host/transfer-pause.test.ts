@@ -1,4 +1,4 @@
-/** The pause of writes during a leader transfer: bounded for every caller that gives a bound. */
+/** The write pause during a leader transfer is bounded whenever the caller sets a limit. */
 import { expect, test } from 'vitest';
 import type { TransferOutcome } from '../../../src/host/index.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
@@ -22,7 +22,7 @@ function transfer(hosts: TestHosts, leader: TestNode, to: number, pauseMsMax: nu
   return outcomes[0] as TransferOutcome;
 }
 
-test('a transfer whose pause is too long is undone, and the leader goes on', () => {
+test('a transfer that pauses writes for too long is canceled, and the leader continues', () => {
   const { hosts, leader, transferee } = ledGroup();
   const { raft: other } = hosts.node(transferee).replica(1);
   const step = other.step.bind(other);

@@ -1,4 +1,4 @@
-/** Goal: entries that left the memory come back exactly once, or not at all. */
+/** Goal: entries that were evicted from memory are fetched exactly once, or not at all. */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import { ENTRY_OVERHEAD_BYTES } from '../../../src/raft/log.js';
@@ -16,7 +16,7 @@ import { RaftCluster } from '../../support/raft/cluster.js';
 
 const IDS = [1, 2, 3];
 
-/** A leader whose log up to 8 is on disk alone, with a fetch for replica 2 open. */
+/** A leader whose entries up to index 8 are only on disk, with a pending fetch for replica 2. */
 function makeFetching(): { raft: Raft; fetch: FetchRequest; log: ReturnType<typeof makeEntries> } {
   const log = makeEntries([1, 1, 1, 1, 1, 1, 1, 1]);
   const raft = makeLeader(IDS, log, { tailBytesMax: 0 });
@@ -122,7 +122,7 @@ test('E5 E33 after a restart the committed entries come page by page, none skipp
   }
 });
 
-test('E32 the next page comes when the last one is applied', () => {
+test('E32 the next page is delivered once the previous one is applied', () => {
   const cluster = new RaftCluster(makeConfiguration([1]), () => ({ committedBytesMax: 30 }));
   const raft = cluster.raft(1);
   raft.tick(true);

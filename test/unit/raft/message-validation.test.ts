@@ -1,4 +1,6 @@
-/** What no correct peer sends is dropped before it has an effect; strangers are not heard, and told when they were removed. */
+/**
+ * Invalid messages are dropped before they have any effect. Non-members are ignored, and notified if they were removed.
+ */
 import { expect, test } from 'vitest';
 import type { Entry, Message, MessageType, Raft } from '../../../src/raft/index.js';
 import {
@@ -23,7 +25,7 @@ function expectNoEffect(raft: Raft, message: Message): void {
   expect(raft.hasReady()).toBe(false);
 }
 
-/** Numbers of a message that are not about who speaks to whom. */
+/** A message's numeric fields, except those that identify the sender and the recipient. */
 function numbersOf(message: Message): string[] {
   return Object.entries(message).flatMap(([name, value]) =>
     typeof value === 'number' && name !== 'from' && name !== 'to' ? [name] : [],
@@ -35,7 +37,7 @@ test.each(MESSAGE_TYPES)(
   (type: MessageType) => {
     for (const make of [() => makeFollower(IDS, makeEntries([1])), () => makeLeader(IDS, makeEntries([1]))]) {
       for (const name of numbersOf(makeMessage(type))) {
-        // A rejection's hint is looked at only there.
+        // The hint is only checked in rejections.
         for (const number of NO_NUMBERS) {
           const raft = make();
           settle(raft);
@@ -89,7 +91,7 @@ test('a second leader of the same term is ignored', () => {
   expectNoEffect(leader, makeMessage('append', { from: 3, term: leader.term }));
 });
 
-test('E40 a sender that was removed is told so; one that never was a member, or has the same configuration, is not', () => {
+test('E40 a removed sender is notified of its removal, unless it was never a member or has the same configuration', () => {
   const configuration = makeConfiguration([1, 3, 4], { version: 5, highestId: 6 });
   const make = (): Raft => makeFollower(IDS, [], {}, { configuration });
   const stranger = (from: number, configurationVersion: number): Message =>
@@ -133,7 +135,7 @@ test('a replica that is told of its removal reports it to the host, unless it ha
 const FAR = [2 ** 40, 2 ** 53 - 1];
 
 test.each(MESSAGE_TYPES)(
-  'E146 a %s of a term, or a configuration, that nobody can have reached is dropped',
+  'E146 a %s with an impossibly high term or configuration version is dropped',
   (type) => {
     for (const make of [() => makeFollower(IDS, makeEntries([1])), () => makeLeader(IDS, makeEntries([1]))]) {
       for (const far of FAR) {
@@ -142,7 +144,7 @@ test.each(MESSAGE_TYPES)(
           settle(raft);
           const before = raft.status();
           const verdict = raft.step({ ...makeMessage(type, { term: raft.term }), ...fields } as Message);
-          // A leader hears nothing of another one in its own term, whatever else is wrong with it.
+          // A leader ignores another leader of its own term, regardless of what else is wrong with the message.
           expect(['leap', 'malformed']).toContain(verdict);
           expect(raft.status()).toEqual(before);
           expect(raft.hasReady()).toBe(false);

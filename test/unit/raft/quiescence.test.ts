@@ -1,4 +1,7 @@
-/** The core's part of quiescence (docs/decisions/0006-quiescence.md): who falls asleep, what a sleeper refuses, what wakes it. */
+/**
+ * Quiescence in the Raft core (docs/decisions/0006-quiescence.md): when a replica quiesces, what it rejects while
+ * quiesced, and what wakes it.
+ */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import type { Message, Raft } from '../../../src/raft/index.js';
@@ -22,7 +25,7 @@ const OPTIONS = {
   sendCommitEagerly: false,
 };
 
-/** Ticks as a host gives them: with nothing left to do on its side. */
+/** Ticks the replicas like a host that has no pending work. */
 function run(cluster: RaftCluster, ticks: number, gone: readonly number[] = []): void {
   for (let i = 0; i < ticks; i++) {
     for (const { raft } of cluster.replicas.values()) {
@@ -110,7 +113,7 @@ test('lost offers and lost answers are repeated with the next heartbeat', () => 
       cluster.raft(id).quiesce(() => false);
       while (cluster.raft(id).hasReady()) cluster.take(id);
     }
-    // Of two heartbeats, one round is lost on its way there or back.
+    // Every other heartbeat round is lost, either the request or the response.
     if (i % 4 === 1) cluster.network = cluster.network.filter((message) => message.type !== 'heartbeat');
     for (const message of cluster.network.splice(0)) cluster.deliver(message);
     for (const id of IDS) while (cluster.raft(id).hasReady()) cluster.take(id);
@@ -139,7 +142,7 @@ test('a follower agrees only if its log ends at the offered index, in the leader
   expect(answer(follower([1, 2], 1), 2)).toBe(false);
   expect(answer(follower([1, 2, 2], 2), 2)).toBe(false);
   expect(answer(follower([1], 1), 1)).toBe(false);
-  // Another leader's entries: that the index agrees says nothing.
+  // These entries are from another leader, so a matching index proves nothing.
   expect(answer(follower([1, 1], 2), 2)).toBe(false);
 });
 
@@ -188,7 +191,7 @@ test.each([
   expect(cluster.raft(2).term - term).toBe(cluster.raft(1).role === 'leader' ? 0 : 1);
 });
 
-test('a write and a read of a sleeping group are done in one round trip', () => {
+test('a write and a read on a quiesced group complete in one round trip', () => {
   const cluster = makeAsleep();
   const { commit } = cluster.raft(1);
   cluster.raft(1).propose(encodeUtf8('x'));
@@ -198,7 +201,7 @@ test('a write and a read of a sleeping group are done in one round trip', () => 
   expect(cluster.at(1).reads).toEqual([{ kind: 'confirmed', context: 7, index: commit }]);
 });
 
-test('a sleeping follower refuses votes and prevotes; the leader that hears a candidate wakes and calls it back', () => {
+test('a quiesced follower rejects votes and prevotes; a leader that receives a vote request wakes and reasserts leadership', () => {
   const cluster = makeAsleep();
   const { term, lastIndex } = cluster.raft(2);
   for (const pre of [true, false]) {
@@ -208,7 +211,7 @@ test('a sleeping follower refuses votes and prevotes; the leader that hears a ca
     expect(cluster.raft(2).hasReady()).toBe(false);
     expect(cluster.raft(2).quiesced).toBe(true);
   }
-  // Replica 3 lost its sleep, and hears of nobody.
+  // Replica 3 wakes up and receives no messages.
   cluster.raft(3).wake(false);
   while (cluster.raft(3).role === 'follower') cluster.raft(3).tick(true);
   cluster.settle();
@@ -281,7 +284,7 @@ test('a message of a new leader wakes a follower of the old one, and the new lea
   raft.step(makeMessage('heartbeat', { from: 2, to: 3, term, commit }));
   expect(raft.quiesced).toBe(false);
   expect(raft.leader).toBe(2);
-  // It has nothing of the new leader's term yet.
+  // It has no entries from the new leader's term yet.
   raft.step(makeMessage('heartbeat', { from: 2, to: 3, term, commit, quiesce: true }));
   expect(raft.quiesced).toBe(false);
   const entries = [{ index: lastIndex + 1, term, kind: 2 as const, data: new Uint8Array(0) }];

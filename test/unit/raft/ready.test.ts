@@ -1,4 +1,4 @@
-/** Goal: the numbered Ready, with persistence that comes late and in order. */
+/** Goal: numbered Readys work correctly when writes complete late but in order. */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import {
@@ -26,14 +26,14 @@ test('several Readys wait for the disk at once; a confirmed one confirms those b
   expect(raft.commit).toBe(4);
 });
 
-test('a number that was never handed out, and an index that was never given to apply, are a bug of the host', () => {
+test('an unknown Ready number, or an index that was never delivered for applying, is treated as a host bug', () => {
   const raft = makeLeader([1]);
   expect(() => raft.onPersisted(99)).toThrow('never handed out');
   expect(() => raft.onApplied(99)).toThrow('never handed out');
   expect(() => raft.onCompacted(99)).toThrow('applied is');
 });
 
-test('nothing is in two Readys', () => {
+test('nothing appears in two Readys', () => {
   const raft = makeLeader(IDS);
   raft.propose(encodeUtf8('a'));
   const ready = raft.ready();
@@ -51,7 +51,7 @@ test('a new commit index alone needs no write; a new term or vote does', () => {
   expect(raft.ready()).toMatchObject({ mustPersist: true, hardState: { term: 2, vote: 2, commit: 1 } });
 });
 
-test('votes and acknowledgements wait for the disk; requests, refusals and heartbeats do not', () => {
+test('votes and acknowledgements wait for the disk; requests, rejections and heartbeats do not', () => {
   const raft = makeFollower(IDS, makeEntries([1, 1]));
   raft.step(makeMessage('append', { prevIndex: 9, prevTerm: 1 }));
   raft.step(makeMessage('heartbeat'));
@@ -87,7 +87,7 @@ test('E25 entries that were overwritten before they were durable do not count wh
   expect(raft.status().persisted).toBe(2);
 });
 
-test('E18 a leader’s own entries of an earlier term, durable late, do not count for the next leader’s', () => {
+test('E18 a leader’s entries from an earlier term that become durable late do not count for the next leader’s entries', () => {
   const raft = makeLeader();
   raft.propose(encodeUtf8('lost'));
   const late = raft.ready();

@@ -1,4 +1,4 @@
-/** Goal: whole conversations between replicas, word for word. Method: scripts in test/data/raft. */
+/** Goal: check complete message exchanges between replicas verbatim. Method: scripts in test/data/raft. */
 import { testScripts } from '../../support/script-file.js';
 import { RaftScript } from '../../support/raft/script.js';
 

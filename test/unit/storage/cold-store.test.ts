@@ -1,4 +1,4 @@
-/** The store of the cold tier over a simulated disk, and the same disk's behaviour in LevelDB. */
+/** The cold tier's store on a simulated disk, and the same disk operations on LevelDB. */
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ function simulated() {
 }
 
 describe('the store', () => {
-  test('a read sees the last write, wherever that is on its way to the disk; dropped spaces leave nothing', () => {
+  test('a read sees the latest write, whether or not it has reached the disk; dropped spaces leave nothing behind', () => {
     const { loop, disk, store, settle } = simulated();
     const prng = new Prng(3);
     const create = () => ({ space: store.createSpace(), model: new Map<number, string>() });
@@ -49,7 +49,7 @@ describe('the store', () => {
     expect(disk.records.size).toBe(spaces.reduce((sum, { model }) => sum + model.size, 0));
   });
 
-  test('writers wait while much is not on the disk, and are called once', () => {
+  test('writers wait while too much data is unwritten, and are called back once', () => {
     const { store, settle } = simulated();
     const space = store.createSpace();
     let calls = 0;
@@ -61,7 +61,7 @@ describe('the store', () => {
     expect([store.mustWait(resume), calls]).toEqual([false, 1]);
   });
 
-  test('a full disk ends the node, and until then no record is lost', () => {
+  test('a full disk stops the node, and no record is lost before that', () => {
     const { disk, store, ends, settle } = simulated();
     const space = store.createSpace();
     disk.failure = new Error('No space left on device');
@@ -75,7 +75,7 @@ describe('the store', () => {
     ['failed its CRC check', (records, key) => void (must(records.get(key), 'record')[20]! ^= 1)],
     ['is missing', (records, key) => void records.delete(key)],
     ['is older than its last write', (records, key, older) => void records.set(key, older)],
-  ])('a record that %s ends the node, and gives no answer, not even through a script', (what, damage) => {
+  ])('a record that %s stops the node, and produces no reply, even in a script', (what, damage) => {
     const { disk, store, ends, settle } = simulated();
     const shard = new RuleDriver({ '': { bytesMax: 1, diskBytesMax: 1000 } }, { cold: { store } });
     shard.run(cmd.set('key', 'old'));

@@ -12,7 +12,7 @@ const golden = JSON.parse(
   readFileSync(new URL('../../golden/disk-failures-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
-test('everything that is found within ten minutes counts as one failure, and one failure is tolerated', () => {
+test('all errors within ten minutes count as one failure, and one failure is tolerated', () => {
   const disk = DiskFailures.from(undefined);
   expect([0, 4, 8].map((minutes) => disk.record(NOW_MS + minutes * MINUTE_MS))).toEqual([true, false, false]);
   expect(disk.isUnacknowledged(NOW_MS + 9 * MINUTE_MS)).toBe(false);
@@ -62,7 +62,7 @@ test('is encoded as in the golden file, and gives the same answers when decoded'
   expect(() => DiskFailures.from(Uint8Array.of(2))).toThrow('version 2');
 });
 
-test('E62 the log store records damage found at its start and while it runs, once; a power loss without fsync does not count', () => {
+test('E62 the log store records corruption found at startup and at runtime once; a power loss without fsync does not count', () => {
   for (const sync of [true, false]) {
     const world = new StorageWorld();
     world.sync = sync;

@@ -26,7 +26,7 @@ function failing(code: string): Error {
   return Object.assign(new Error(code), { code });
 }
 
-test('E171 a folder that vanished is reported once; one that exists is not', () => {
+test('E171 a directory that vanished is reported once; one that exists is not', () => {
   const { world, state } = guarded();
   world.settle(20 * LOOK_MS);
   expect(state.gone).toBe(0);
@@ -35,7 +35,7 @@ test('E171 a folder that vanished is reported once; one that exists is not', () 
   expect(state.gone).toBe(1);
 });
 
-test('E171 running out of file descriptors does not mean that the folder vanished', () => {
+test('E171 running out of file descriptors does not mean that the directory vanished', () => {
   const { world, state } = guarded();
   state.error = failing('EMFILE');
   world.settle(5 * LOOK_MS);
@@ -45,7 +45,7 @@ test('E171 running out of file descriptors does not mean that the folder vanishe
   expect(state.gone).toBe(1);
 });
 
-test('E171 a folder with the marker of another process counts as another folder', () => {
+test('E171 a directory with another process’s marker counts as a different directory', () => {
   const { world, state, guard } = guarded();
   const other = new FolderGuard(
     { folder: FOLDER, files: world.disk.files(world.owner), timers: world.timers, mark: 'two' },

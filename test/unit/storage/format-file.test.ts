@@ -1,4 +1,6 @@
-/** The FORMAT file: what is refused by name before anything is touched, and how its cluster version rises. */
+/**
+ * The FORMAT file: which directories are rejected before anything is written, and how the cluster version is raised.
+ */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { decodeUtf8, encodeUtf8, type VersionRange } from '../../../src/base/index.js';
@@ -38,7 +40,7 @@ class Folder {
     );
   }
 
-  /** The refusal's code and words; '' for a folder that is ours. */
+  /** Returns the error's code and message, or '' if the directory is accepted. */
   check(known = BOTH): string {
     let said = 'no answer';
     checkFormat(this.files, FOLDER, known, (error) => {
@@ -65,7 +67,7 @@ it('is written and read as in the golden file', () => {
   expect(folder.check()).toBe('');
 });
 
-it('E125 a folder with a cluster version that the build does not know is refused with an error that says what to do', () => {
+it('E125 a directory with an unknown cluster version is rejected with an error that explains what to do', () => {
   const folder = new Folder();
   folder.born(3);
   expect(folder.check()).toMatch(
@@ -77,7 +79,7 @@ it('E125 a folder with a cluster version that the build does not know is refused
   expect(folder.check({ min: 3, max: 3 })).toBe('');
 });
 
-it('a folder of an older format is refused, and the error names export and import', () => {
+it('a directory in an older format is rejected, and the error mentions export and import', () => {
   const folder = new Folder();
   for (const text of [
     'quorate format 3\ncluster version 7\n',
@@ -94,7 +96,7 @@ it('a folder of an older format is refused, and the error names export and impor
   }
 });
 
-it('a folder of a later format is refused with an error code, whatever else its file says', () => {
+it('a directory in a newer format is rejected with an error code, whatever else its file contains', () => {
   const folder = new Folder();
   for (const text of ['quorate format 9\n', 'quorate format 77\nsomething\nnew']) {
     folder.write(text);

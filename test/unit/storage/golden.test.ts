@@ -1,6 +1,6 @@
 /**
- * Bytes on disk, pinned: what this program writes must be what is in test/golden/disk-v1.json, and what is there
- * must be readable for ever. A change of a layout is a new version byte and a new golden file.
+ * Pins the on-disk format. This build must write exactly the bytes in test/golden/disk-v1.json, and those bytes must
+ * always stay readable. A layout change needs a new version byte and a new golden file.
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
@@ -129,7 +129,7 @@ describe('records on disk, version 1', () => {
     expect(chunks).toEqual([PLAIN]);
   });
 
-  it('with any flipped bit, also in the key, are damaged', () => {
+  it('are detected as corrupt if any bit is flipped, including in the key', () => {
     const r = new RecordReader(crc32);
     for (const [name, text] of Object.entries(golden)) {
       const [key, value] = text.split(' ').map((part) => unhex(part));

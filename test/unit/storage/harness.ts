@@ -1,4 +1,7 @@
-/** A node's storage on a simulated disk: opens, crashes and reopens, with the loop run until a callback came. */
+/**
+ * A node's storage on a simulated disk. Opens, crashes and reopens it, and runs the event loop until each callback
+ * fires.
+ */
 import { MetricsRegistry, must, Prng, type Counter, type GroupId } from '../../../src/base/index.js';
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
@@ -28,7 +31,7 @@ import { SeededEntropy } from '../../sim/world/ports.js';
 export const FOLDER = '/data';
 export const STORE = '/data/log/state';
 export const JOURNAL = '/data/log/journal';
-/** Longer than anything here takes, shorter than a test's patience. */
+/** Longer than any operation here takes, but shorter than a test's timeout. */
 const PATIENCE_MS = 120_000;
 
 export const CONFIGURATION: Configuration = {
@@ -111,14 +114,14 @@ export class StorageWorld {
     };
   }
 
-  /** Runs the loop until the callback came; throws its error. */
+  /** Runs the event loop until the callback fires, and throws its error. */
   wait<T>(start: (done: (error: Error | null, value: T) => void) => void): T {
     const outcome = this.outcome(start);
     if (outcome.error) throw outcome.error;
     return outcome.value;
   }
 
-  /** The same, with the error as a value. */
+  /** Like `wait`, but returns the error. */
   outcome<T>(start: (done: (error: Error | null, value: T) => void) => void): {
     error: (Error & { code?: string }) | null;
     value: T;
@@ -133,7 +136,7 @@ export class StorageWorld {
     returned = true;
     const limit = this.loop.now() + PATIENCE_MS;
     while (!result && this.loop.step(limit)) {
-      /* until it came */
+      /* until the callback has fired */
     }
     if (!result) throw new Error('the callback never came');
     return result;
@@ -165,7 +168,7 @@ export class StorageWorld {
     return openCheckpoints({ ...this.ports, chunkBytes });
   }
 
-  /** Ends this life; the next `open` is another process. */
+  /** Ends the current process. The next `open` simulates a new one. */
   endLife(how: 'power' | 'kill' | 'none'): void {
     this.loop.kill(this.owner);
     if (how === 'power') this.disk.crash();
@@ -179,7 +182,7 @@ export class StorageWorld {
     return this.open();
   }
 
-  /** Lets timers fire and writes end. */
+  /** Lets timers fire and writes finish. */
   settle(ms = 100): void {
     this.loop.runUntil(this.loop.now() + ms);
   }

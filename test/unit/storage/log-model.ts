@@ -1,6 +1,7 @@
 /**
- * The log store against a plain model. Every change goes to both. After a crash the store must have exactly the state of one
- * flush, no older than the last acknowledged one, and no replica may be suspect unless the disk was damaged.
+ * Compares the log store with a simple model. Every change goes to both. After a crash the store must have exactly the
+ * state of one flush, no older than the last acknowledged one, and no replica may be suspect unless the disk was
+ * corrupted.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { must, Prng, type GroupId } from '../../../src/base/index.js';
@@ -47,9 +48,9 @@ export function tinyWorld(seed: number, journalBytes = 2048): StorageWorld {
 
 export class LogModel {
   log: LogStore;
-  /** The loop runs this many more events before it stands still, so that the caller can crash there. */
+  /** The number of events that the loop runs before it pauses, so that the caller can crash at that point. */
   eventsLeft = Infinity;
-  /** The disk was damaged, so reads may fail and replicas may be suspect. */
+  /** The disk was corrupted, so reads may fail and replicas may be suspect. */
   isDamaged = false;
   private groups = new Map<GroupId, GroupModel>();
   private tombstones = new Map<GroupId, number>();
@@ -259,7 +260,7 @@ export class LogModel {
     return isOpen;
   }
 
-  /** Opens and checks the log, and continues from what it has. Returns false if damage prevents that. */
+  /** Opens and checks the log, and continues from its contents. Returns false if corruption prevents that. */
   recover(): boolean {
     const { error, value: log } = this.world.openOutcome();
     if (log === null && this.isDamaged && /^(LOG_MISSING|DAMAGED_NODE_RECORD)$/.test(error?.code ?? ''))
@@ -337,7 +338,10 @@ function describeEntry(entry: Entry): string {
   return text;
 }
 
-/** Several lives on one disk. Each ends with a crash at a random event, and some of the openings do, too. */
+/**
+ * Runs several processes on one disk, one after another. Each crashes at a random event, sometimes while opening the
+ * log.
+ */
 export function playCrashes(
   seed: number,
   sync: boolean,

@@ -64,7 +64,7 @@ describe('LZ4', () => {
     ['a match before the start', [0x10, 7, 2, 0, 0], /2 bytes before 1/],
     ['a distance of zero', [0x10, 7, 0, 0, 0], /0 bytes before 1/],
     ['no literals at its end', [0x10, 7, 1, 0], /LZ4 block is truncated/],
-  ])('E54 refuses a block with %s before decompressing it', (_what, block, message) => {
+  ])('E54 rejects a block with %s before decompressing it', (_what, block, message) => {
     const header = lz4Compressor.compress(new Uint8Array(0)).slice();
     new DataView(header.buffer).setUint32(header.length - 4, block.length, true);
     const frame = Buffer.concat([header, Uint8Array.from(block), new Uint8Array(4)]);
@@ -82,7 +82,7 @@ describe('LZ4', () => {
     }
   });
 
-  it('E54 on any damaged frame throws or returns bytes of the expected length, never more', () => {
+  it('E54 on any corrupt frame, throws or returns exactly the expected length', () => {
     const prng = new Prng(3);
     for (let i = 0; i < 2_000; i++) {
       const plain = sample(prng, 1 + prng.below(2_000));
@@ -97,7 +97,7 @@ describe('LZ4', () => {
     }
   });
 
-  it('E54 lz4-napi refuses a wrong length, and returns the expected length or throws on a damaged frame', () => {
+  it('E54 lz4-napi rejects a wrong length, and on a corrupt frame throws or returns the expected length', () => {
     const prng = new Prng(9);
     const plain = Uint8Array.from({ length: 2_000 }, () => prng.below(2));
     const packed = lz4Compressor.compress(plain).slice();

@@ -1,11 +1,11 @@
-/** Messages between nodes: in order, at most once, and a node that has missed one is told so. */
+/** Messages between nodes are delivered in order and at most once. A node that missed a message is notified. */
 import { expect, test } from 'vitest';
 import { BusTopic, type ClusterBus } from '../../../../src/gateway/index.js';
 import { BusWorld } from '../../../support/loop/bus.js';
 
 const TOPIC = BusTopic.interests;
 
-/** Everything that the bus of this node tells its listener, from now on. */
+/** Records everything that this node's bus reports to its listener from now on. */
 function listenTo(bus: ClusterBus): string[] {
   const heard: string[] = [];
   bus.listen([TOPIC], {
@@ -20,7 +20,7 @@ function listenTo(bus: ClusterBus): string[] {
 
 const send = (bus: ClusterBus, text: string, to = 2): void => bus.send(to, TOPIC, Buffer.from(text));
 
-test('messages of a turn arrive in their order, in one frame, at the node that they are for', () => {
+test('a turn’s messages arrive at their destination in order, in one frame', () => {
   const w = new BusWorld();
   const [second, third] = [listenTo(w.bus(2)), listenTo(w.bus(3))];
   send(w.bus(1), 'a');
@@ -31,7 +31,7 @@ test('messages of a turn arrive in their order, in one frame, at the node that t
   expect(third).toEqual(['1: all']);
 });
 
-test('a node whose link broke is told at once, and again when messages were lost meanwhile', () => {
+test('a node is notified immediately when its link breaks, and again if messages were lost in the meantime', () => {
   const w = new BusWorld();
   const heard = listenTo(w.bus(2));
   send(w.bus(1), 'in flight');
@@ -48,7 +48,7 @@ test('a node whose link broke is told at once, and again when messages were lost
   expect(heard.slice(4)).toEqual(['1: after']);
 });
 
-test('a node that is too slow loses messages, and learns so although nothing more is sent to it', () => {
+test('a node that is too slow loses messages, and is notified even if nothing more is sent to it', () => {
   const w = new BusWorld();
   const heard = listenTo(w.bus(2));
   w.peers.fill(2);
@@ -59,7 +59,7 @@ test('a node that is too slow loses messages, and learns so although nothing mor
   expect(heard).toEqual(['1: gap']);
 });
 
-test('a node that starts again is not taken for the one before', () => {
+test('a restarted node is not mistaken for its previous process', () => {
   const w = new BusWorld(2);
   const heard = listenTo(w.bus(2));
   const again = w.start(1, 2);

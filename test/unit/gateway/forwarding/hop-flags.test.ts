@@ -12,7 +12,7 @@ test.each([
   ['a read in the log behind reads', CommandFlag.readInLog + CommandFlag.afterReads],
   ['a read', Consistency.linearizable],
   ['a read of a quorum', Consistency.quorum],
-])('%s arrives as it was', (_what, flags) => {
+])('%s arrives unchanged', (_what, flags) => {
   const hops = encodeHops(flags);
   expect(hopCountOf(hops)).toBe(1);
   expect(decodeHops(hops, (flags & CommandFlag.write) !== 0)).toBe(flags);

@@ -1,6 +1,6 @@
 /**
- * The changes of a shard come from whatever node leads it: each is told once, and a missing one is noticed. The versions of the
- * changes are all that a receiver has for that.
+ * A shard's key changes come from its current leader. Each change is delivered once, and gaps are detected using only
+ * the changes' versions.
  */
 import { beforeEach, expect, test } from 'vitest';
 import { BusTopic, Interests, KeyChanges } from '../../../../src/gateway/index.js';
@@ -46,7 +46,7 @@ function start(from: number, newest: number): void {
   changes.take(BusTopic.keyChangesFrom, w.buffer, 0, w.length);
 }
 
-/** The change that made version `n` is of the key `n`. */
+/** The change with version `n` modifies the key `n`. */
 function send(from: number, to: number): void {
   const w = new ByteWriter();
   w.u32(SHARD);
@@ -62,19 +62,19 @@ function send(from: number, to: number): void {
   changes.take(BusTopic.keyChanges, w.buffer, 0, w.length);
 }
 
-/** What was heard since the last call. */
+/** The notifications received since the last call. */
 function news(): string[] {
   return heard.splice(0);
 }
 
-test('changes before the node began to listen are not told', () => {
+test('changes from before the node subscribed are not delivered', () => {
   start(5, 10);
   news();
   send(5, 12);
   expect(news()).toEqual(['0:11', '0:12']);
 });
 
-test('a new leader repeats what the one before it has sent, and nothing is told twice or lost', () => {
+test('a new leader repeats what its predecessor sent, and no change is duplicated or lost', () => {
   start(10, 10);
   send(10, 13);
   news();
@@ -83,7 +83,7 @@ test('a new leader repeats what the one before it has sent, and nothing is told 
   expect(news()).toEqual(['0:14', '0:15']);
 });
 
-test('a missing change is noticed, whether a leader begins too late or a message was lost', () => {
+test('a missing change is detected, whether a leader starts too late or a message was lost', () => {
   start(10, 10);
   news();
   start(12, 12);
@@ -93,7 +93,7 @@ test('a missing change is noticed, whether a leader begins too late or a message
   expect(news()).toEqual(['0:13', 'lost', '0:15']);
 });
 
-test('a hand-over is no change and no gap, although versions jump', () => {
+test('a hand-over counts as neither a change nor a gap, although versions jump', () => {
   start(10, 10);
   news();
   const w = new ByteWriter();
@@ -107,7 +107,7 @@ test('a hand-over is no change and no gap, although versions jump', () => {
   expect(news()).toEqual(['0:501']);
 });
 
-test('a shard that was recovered without its last changes begins anew', () => {
+test('a shard that was recovered without its last changes starts over', () => {
   start(10, 10);
   send(10, 20);
   news();

@@ -1,4 +1,4 @@
-/** Commands for a node that this one has no link to: the way around, and what keeps it in order. */
+/** Commands for a node without a direct link are relayed through a third node, and stay in order. */
 import { expect, test } from 'vitest';
 import { createGatewayMetrics, Relays } from '../../../../src/gateway/index.js';
 import { ByteWriter, MetricsRegistry } from '../../../../src/base/index.js';
@@ -20,7 +20,7 @@ function cutOff(nodes: number, forMs = 1_100): GatewayWorld {
 
 const passedOn = (w: GatewayWorld, node: number): number => w.node(node).passedOn;
 
-test('commands and their answers go by way of a third node', () => {
+test('commands and their replies are relayed through a third node', () => {
   const w = cutOff(3);
   const sink = new RecordingSink();
   w.node(1).submit(sink, 1, set('a', 1));
@@ -35,7 +35,7 @@ test('commands and their answers go by way of a third node', () => {
   expect(passedOn(w, 3)).toBe(2);
 });
 
-test('a link that went down just now is not gone around: its node may have ended', () => {
+test('a link that just went down is not bypassed yet, because its node may have exited', () => {
   const w = cutOff(3, 0);
   const sink = new RecordingSink();
   w.node(1).submit(sink, 1, set('a', 1));
@@ -45,7 +45,7 @@ test('a link that went down just now is not gone around: its node may have ended
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1']);
 });
 
-test('when the link is back, nothing overtakes what is still on its way around', () => {
+test('when the link is back, no command overtakes those that are still being relayed', () => {
   const w = cutOff(3);
   const sink = new RecordingSink();
   w.peers.latencyMs = (from) => (from === 3 ? 50 : 1);
@@ -67,7 +67,7 @@ test('when the link is back, nothing overtakes what is still on its way around',
   expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });
 
-test('a leader that is slow to answer is waited for, although the link is back: nothing of it is given up', () => {
+test('relayed commands keep waiting for a slow leader after the link is back, and none is abandoned', () => {
   const w = cutOff(3);
   const [first, second] = [new RecordingSink(), new RecordingSink()];
   w.node(1).submit(first, 1, set('a', 1));
@@ -84,7 +84,7 @@ test('a leader that is slow to answer is waited for, although the link is back: 
   expect([first.lines, second.lines]).toEqual([['1: ok'], ['2: ok']]);
 });
 
-test('a leader that has no link back answers by way of a third node what it was asked directly', () => {
+test('a leader without a return link replies to direct requests through a third node', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 2, 1);
   w.peers.isMute = (from, to) => from === 2 && to === 1;
@@ -98,7 +98,7 @@ test('a leader that has no link back answers by way of a third node what it was 
   expect([sink.lines, passedOn(w, 3)]).toEqual([['1: ok'], 1]);
 });
 
-test('who has no link there either says so: the next node is asked, and the command runs once', () => {
+test('a relay that has no link to the leader reports that, the next node is tried, and the command runs once', () => {
   const w = cutOff(4);
   w.peers.cut(2, 3);
   const sink = new RecordingSink();
@@ -112,7 +112,7 @@ test('who has no link there either says so: the next node is asked, and the comm
   expect([passedOn(w, 3), passedOn(w, 4)]).toEqual([0, 2]);
 });
 
-test('with nobody in between the command ends by its deadline, and surely did not run', () => {
+test('without a relay, the command fails by its deadline as definitely not executed', () => {
   const w = cutOff(3);
   w.peers.cut(2, 3);
   const sink = new RecordingSink();
@@ -122,7 +122,7 @@ test('with nobody in between the command ends by its deadline, and surely did no
   expect(w.node(2).replica(1).texts()).toEqual([]);
 });
 
-test('the node in between is lost: its reads are sent again, and its writes are resolved', () => {
+test('when the relay is lost, its reads are resent and its writes are resolved', () => {
   const w = cutOff(4);
   const [writer, reader] = [new RecordingSink(), new RecordingSink()];
   w.node(1).submit(writer, 1, set('a', 1));
@@ -144,7 +144,7 @@ test('the node in between is lost: its reads are sent again, and its writes are 
   expect([writer.lines, reader.lines]).toEqual([['1: ok'], ['2: ok']]);
 });
 
-test('a node passes on what comes from the asker itself, and nothing else', () => {
+test('a node relays only requests that come directly from their origin', () => {
   const w = new GatewayWorld(4);
   w.lead(1, 2, 1);
   const writer = new ForwardRequestWriter();
@@ -161,7 +161,7 @@ test('a node passes on what comes from the asker itself, and nothing else', () =
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1']);
 });
 
-/** Node 1's, which has links to 3 and 4; nobody but the test moves time. */
+/** Node 1's relays, with links to nodes 3 and 4. Only the test advances time. */
 function lone(): { relays: Relays; at: (ms: number) => void; warnings: () => number } {
   let [nowMs, warnings] = [0, 0];
   const relays = new Relays({
@@ -176,7 +176,7 @@ function lone(): { relays: Relays; at: (ms: number) => void; warnings: () => num
   return { relays, at: (ms) => void (nowMs = ms), warnings: () => warnings };
 }
 
-test('attempts that fail again and again don’t put the way around off', () => {
+test('repeatedly failing attempts don’t postpone relaying', () => {
   const { relays, at } = lone();
   for (let ms = 0; ms < 1000; ms += 100) {
     at(ms);
@@ -187,7 +187,7 @@ test('attempts that fail again and again don’t put the way around off', () => 
   expect(relays.viaOf(2)).toBe(3);
 });
 
-test('only a node with a link here is in between, and one that fails is left alone for a second', () => {
+test('only a directly linked node is used as a relay, and one that fails is avoided for a second', () => {
   const { relays, at, warnings } = lone();
   for (const node of [2, 5, 6]) relays.onLinkDown(node);
   at(1000);

@@ -55,7 +55,7 @@ test('the messages are those of the golden file', () => {
   expect([sent, news]).toEqual([Object.values(golden), ['a woken']]);
 });
 
-test('a ticket that was woken in vain keeps its place, and an unused wake-up passes on', () => {
+test('a ticket that was woken but got nothing keeps its place, and an unused wake-up goes to the next ticket', () => {
   const { leader, news, settle, park, call } = setUp();
   const first = park('a', 'q');
   park('b', 'q');
@@ -83,7 +83,7 @@ test('tickets are dropped when they are not renewed, or their node is gone', () 
   expect(leader.waitQueues.ticketCount).toBe(0);
 });
 
-test('a flood of tickets is taken in over several turns, and malformed messages are ignored', () => {
+test('a flood of tickets is processed over several turns, and malformed messages are ignored', () => {
   const { buses, leader, park } = setUp();
   park('a', 'q');
   const { bytes } = buses.sent.find(({ topic }) => topic === BusTopic.ticketPark) as { bytes: Uint8Array };
@@ -96,7 +96,7 @@ test('a flood of tickets is taken in over several turns, and malformed messages 
   expect(leader.waitQueues.ticketCount).toBe(5001);
 });
 
-test('a leader with too many tickets refuses more until others have left', () => {
+test('a leader with too many tickets rejects new ones until others have left', () => {
   const { leader, tickets, news, park } = setUp();
   const key = 'k'.repeat(65_000);
   const first = park('first', key);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FollowerReadIndex } from '../../../../src/group/reads.js';
 
-test('an index serves once it is applied, the newest of those', () => {
+test('the newest applied index is used for reads', () => {
   const known = new FollowerReadIndex();
   expect(known.applied(100).asOfMs).toBe(-Infinity);
   known.learn(5, 10, 4);
@@ -14,17 +14,17 @@ test('an index serves once it is applied, the newest of those', () => {
   expect(known.applied(6)).toEqual({ index: 6, asOfMs: 30 });
 });
 
-test('what was asked earlier and confirmed later is no news', () => {
+test('an index that was requested earlier but confirmed later is ignored', () => {
   const known = new FollowerReadIndex();
   known.learn(5, 10, 9);
   known.learn(9, 9, 9);
   expect(known.applied(9)).toEqual({ index: 5, asOfMs: 10 });
 });
 
-test('ever newer indexes, none applied when it comes, don’t keep the applied one from moving', () => {
+test('the applied index advances even if every new index is still unapplied when it arrives', () => {
   const known = new FollowerReadIndex();
   const ages: number[] = [];
-  // Applying is always ten entries behind what is confirmed, a millisecond each.
+  // Applying always lags ten entries behind the confirmed index. Each entry takes a millisecond.
   for (let i = 0; i < 1000; i++) {
     known.learn(i, i, i - 10);
     ages.push(i - known.applied(i - 10).asOfMs);

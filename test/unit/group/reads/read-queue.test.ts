@@ -7,7 +7,7 @@ function add(reads: ReadQueue, sink: RecordingSink, token: number): void {
   reads.add(command, 0, command.length, sink, token);
 }
 
-/** Collects one read for each token and has the batch asked. */
+/** Queues one read per token and requests a read index for the batch. */
 function asked(reads: ReadQueue, sink: RecordingSink, ...tokens: number[]): ReadBatch {
   for (const token of tokens) add(reads, sink, token);
   const batch = reads.takeOpen() as ReadBatch;
@@ -45,7 +45,7 @@ test('a batch runs only once its index is applied, the lowest index first', () =
   expect(reads.hasAny).toBe(false);
 });
 
-test('an answer for a batch that is gone finds nothing', () => {
+test('a response for a batch that no longer exists is ignored', () => {
   const reads = new ReadQueue();
   const batch = asked(reads, new RecordingSink(), 1);
   reads.takeRequested(batch.id);
@@ -53,7 +53,7 @@ test('an answer for a batch that is gone finds nothing', () => {
   expect(reads.takeRequested(99)).toBeNull();
 });
 
-test('the barrier holds while anything asked up to it is open, asked or confirmed', () => {
+test('the barrier holds while any earlier read is still open, requested or confirmed', () => {
   const reads = new ReadQueue();
   const sink = new RecordingSink();
   expect(reads.hasAnyUpTo(reads.barrier)).toBe(false);
@@ -72,7 +72,7 @@ test('the barrier holds while anything asked up to it is open, asked or confirme
   expect(reads.hasAnyUpTo(0)).toBe(false);
 });
 
-test('refusing gives the exact commands back and leaves confirmed ones alone', () => {
+test('rejecting returns the exact commands, and leaves confirmed reads alone', () => {
   const reads = new ReadQueue();
   const sink = new RecordingSink();
   const confirmed = asked(reads, sink, 1);

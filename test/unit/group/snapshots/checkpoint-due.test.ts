@@ -1,4 +1,4 @@
-/** When a checkpoint is due: by bytes, entries and work since the last one that was begun. */
+/** When a checkpoint is due, based on the bytes, entries and work since the previous checkpoint started. */
 import { expect, test } from 'vitest';
 import { CheckpointDue, staggered } from '../../../../src/group/snapshots/replica-checkpoints.js';
 
@@ -9,7 +9,7 @@ function applied(due: CheckpointDue, count: number, bytes: number, tookMs = 0): 
   return due.isDue(LIMITS);
 }
 
-test('past the bytes, or the size of the last one if that is more', () => {
+test('is due above the byte limit, or above the previous checkpoint’s size if that is larger', () => {
   const due = new CheckpointDue();
   expect(due.hasNewEntries).toBe(false);
   expect([applied(due, 2, 500), due.hasNewEntries]).toEqual([false, true]);
@@ -19,19 +19,19 @@ test('past the bytes, or the size of the last one if that is more', () => {
   expect(applied(due, 1, 1)).toBe(true);
 });
 
-test('past the entries, however small', () => {
+test('is due above the entry limit, however small the entries are', () => {
   const due = new CheckpointDue();
   expect(applied(due, 10, 0)).toBe(false);
   expect(applied(due, 1, 0)).toBe(true);
 });
 
-test('many small entries make a checkpoint due, but not the log long', () => {
+test('many small entries make a checkpoint due, but the log does not count as long', () => {
   const due = new CheckpointDue();
   expect([applied(due, 11, 1), due.isLogLong(LIMITS)]).toEqual([true, false]);
   expect([applied(due, 1, 1000), due.isLogLong(LIMITS)]).toEqual([true, true]);
 });
 
-test('the replicas of a shard, and the shards of a node, have different limits of entries', () => {
+test('the entry limit differs between a shard’s replicas, and between a node’s shards', () => {
   const groups = Array.from({ length: 16 }, (_, i) => i + 1);
   const limits = groups.map((group) => [1, 2, 3].map((replica) => staggered(10_000, group, replica)));
   for (const ofGroup of limits) expect(new Set(ofGroup).size).toBe(3);
@@ -39,13 +39,13 @@ test('the replicas of a shard, and the shards of a node, have different limits o
   expect(limits.flat().filter((limit) => limit <= 7_500 || limit > 10_000)).toEqual([]);
 });
 
-test('once replaying would take more than a second', () => {
+test('is due once a replay would take more than a second', () => {
   const due = new CheckpointDue();
   expect(applied(due, 4, 1, 250)).toBe(false);
   expect(applied(due, 1, 1, 1)).toBe(true);
 });
 
-test('what is applied while one is written counts for the next', () => {
+test('entries applied while a checkpoint is being written count toward the next one', () => {
   const due = new CheckpointDue();
   applied(due, 3, 400, 400);
   due.begin();
@@ -55,20 +55,20 @@ test('what is applied while one is written counts for the next', () => {
   expect(applied(due, 1, 401)).toBe(true);
 });
 
-test('gain: how much longer than writing a checkpoint it would take to replay the log instead', () => {
+test('the gain is the time to replay the log divided by the time to write a checkpoint', () => {
   const due = new CheckpointDue();
   expect(due.gain(0)).toBe(0);
   applied(due, 10, 100, 10);
-  // So few bytes don't take so long: the machine was busy with something else.
+  // So few bytes can't take this long, so the machine must have been busy with something else.
   expect(due.gain(0)).toBeLessThan(0.01);
   applied(due, 10, 100_000, 10);
-  // 100 ms of replaying beside 15 ms for a file, and 50 ms for each million bytes of state.
+  // The replay takes 100 ms. A checkpoint takes 15 ms per file plus 50 ms per million bytes of state.
   expect(due.gain(0)).toBeCloseTo(100 / 15, 1);
   expect(due.gain(1_000_000)).toBeCloseTo(100 / 65, 1);
   expect(due.gain(10_000_000)).toBeLessThan(0.5);
 });
 
-test('far behind: so much of the log that a new one is the smaller load for a follower', () => {
+test('a checkpoint is far behind when a new one would be less work for a follower than the log', () => {
   const due = new CheckpointDue();
   const mebibyte = 1024 * 1024;
   due.clear(100 * mebibyte);

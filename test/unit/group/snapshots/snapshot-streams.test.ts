@@ -10,7 +10,7 @@ import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
 const SLOW = 2;
 
-/** It needs a snapshot, and is being sent one. */
+/** The follower needs a snapshot, and one is being sent. */
 function withSlowFollower(): ReplicaUnderTest {
   const t = new ReplicaUnderTest([1, SLOW, 3], {}, null, { bytes: 1 << 30, entries: 5 }).lead();
   const { replica, world } = t;
@@ -34,12 +34,12 @@ function withSlowFollower(): ReplicaUnderTest {
   return t;
 }
 
-test('a stream was cut off, and its follower turns out to need none: the group is not busy for its sake any more', () => {
+test('a follower whose stream was interrupted, and that turns out to need no snapshot, no longer keeps the group busy', () => {
   const t = withSlowFollower();
   const { replica, world } = t;
   const { streams } = replica.checkpoints;
   streams.onLinkDown(SLOW);
-  // An answer from before: it had everything, and only the answers were late.
+  // An earlier response arrives. The follower had all entries, and only its responses were late.
   t.step('append_response', { from: SLOW, index: replica.raft.lastIndex });
   t.settle();
   streams.tick(world.clock.monoMs());
@@ -47,7 +47,7 @@ test('a stream was cut off, and its follower turns out to need none: the group i
   expect(streams.status()).toEqual([]);
 });
 
-test('a receiver that is busy has not refused for good, however often it says so; one without room has', () => {
+test('a busy receiver never counts as a permanent rejection, but a receiver without free space does', () => {
   const t = withSlowFollower();
   const { replica, world } = t;
   const { streams } = replica.checkpoints;
@@ -67,7 +67,7 @@ test('a receiver that is busy has not refused for good, however often it says so
   expect(streams.status()).toMatchObject([{ refusal: 'no room' }]);
 });
 
-test('what lies far behind is not sent: a new checkpoint is written first, once', () => {
+test('a checkpoint that is far behind is not sent; a new one is written first, once', () => {
   const t = new ReplicaUnderTest([1, SLOW, 3], {}, null, { bytes: 1 << 30, entries: 1 << 30 }).lead();
   const { replica, world } = t;
   const { streams } = replica.checkpoints;
@@ -89,10 +89,10 @@ test('what lies far behind is not sent: a new checkpoint is written first, once'
   const applied = write(5);
   streams.streamTo(SLOW);
   expect(streams.status()).toMatchObject([{ to: SLOW, state: 'waiting' }]);
-  // Meanwhile as much is written again: who waited for the last word would wait for ever.
+  // The same amount is written again. Waiting for a fully current checkpoint would never end.
   write(5);
   expect(streams.status()).toMatchObject([{ to: SLOW, state: 'streaming', index: applied }]);
-  // Nor does each attempt write one: a receiver may refuse for minutes.
+  // Retries don't write a new checkpoint either, because a receiver may reject them for minutes.
   const { written } = replica.checkpoints;
   must(streams.senderOf(1), 'a stream').onFrame({ kind: 'done', transfer: 1, ok: false, reason: 'no room' });
   streams.streamTo(SLOW);
@@ -115,7 +115,7 @@ function withLearner(): ReplicaUnderTest {
   return t;
 }
 
-test('while a node is being started again a learner waits, and a voter does not', () => {
+test('while a node is restarting, a learner waits for its snapshot, but a voter does not', () => {
   const { replica, world, host } = withLearner();
   const { streams } = replica.checkpoints;
   host.isNodeRestarting = true;
@@ -136,7 +136,7 @@ test('while a node is being started again a learner waits, and a voter does not'
   ]);
 });
 
-test('a snapshot that a learner is getting already stands still meanwhile, and its receiver hears that it will go on', () => {
+test('a snapshot stream to a learner pauses during a restart, and the receiver is notified that it will resume', () => {
   const { replica, world, host } = withLearner();
   const { streams } = replica.checkpoints;
   streams.streamTo(LEARNER);
@@ -165,7 +165,7 @@ test('a snapshot that a learner is getting already stands still meanwhile, and i
   expect(sizes()).toEqual([must(offer.kind === 'offer' ? offer.bytes : null, 'its size')]);
 });
 
-test('a checkpoint waits for a node that is being started again, but not when a voter needs it or somebody asked', () => {
+test('a checkpoint waits for a restarting node, unless a voter needs it or it was requested', () => {
   const { replica, world, host } = withLearner();
   const { checkpoints } = replica;
   let pace = (): CheckpointPace => 'full';

@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { ByteRate, SnapshotTraffic, StreamSlots } from '../../../../src/group/snapshots/snapshot-traffic.js';
 
-describe('a rate of bytes', () => {
-  it('lets through what it promises over any stretch of time, plus a burst and a chunk', () => {
+describe('the byte rate limit', () => {
+  it('allows the configured rate over any period, plus one burst and one chunk', () => {
     const rate = new ByteRate(1000);
     const passedAtMs: number[] = [];
     for (let nowMs = 0; nowMs < 10_000; nowMs += 10) {
@@ -18,14 +18,14 @@ describe('a rate of bytes', () => {
     }
   });
 
-  it('lets a chunk larger than a burst through, and makes up for it', () => {
+  it('allows a chunk larger than a burst, and compensates afterward', () => {
     const rate = new ByteRate(1000);
     expect(rate.take(5000, 0)).toBe(true);
     expect(rate.take(1, 4_800)).toBe(false);
     expect(rate.take(1, 5_000)).toBe(true);
   });
 
-  it('serves those who wait in their order, and nobody before them', () => {
+  it('serves waiters in order, and lets no one skip the queue', () => {
     const rate = new ByteRate(1000);
     const served: string[] = [];
     const ask = (name: string): void => {
@@ -48,7 +48,7 @@ describe('a rate of bytes', () => {
     expect(served).toEqual(['a', 'b', 'c']);
   });
 
-  it('after a long pause gives no more than one burst', () => {
+  it('allows only one burst after a long pause', () => {
     const rate = new ByteRate(1000);
     let passed = 0;
     while (rate.take(10, 3_600_000)) passed += 10;
@@ -56,15 +56,15 @@ describe('a rate of bytes', () => {
   });
 });
 
-describe('places for streams', () => {
-  it('are given in the order of asking, as others give theirs back', () => {
+describe('stream slots', () => {
+  it('are granted in request order as other streams release theirs', () => {
     const slots = new StreamSlots(2);
     const started: number[] = [];
     const holders = Array.from({ length: 5 }, (_, i) => ({ i }));
     for (const holder of holders) slots.acquire(holder, () => started.push(holder.i));
-    slots.acquire(holders[3] as object, () => started.push(99)); // asked twice
+    slots.acquire(holders[3] as object, () => started.push(99)); // requested twice
     expect(started).toEqual([0, 1]);
-    slots.release(holders[2] as object); // does not want it any more
+    slots.release(holders[2] as object); // no longer needs a slot
     slots.release(holders[0] as object);
     slots.release(holders[0] as object);
     expect(started).toEqual([0, 1, 3]);
@@ -73,7 +73,7 @@ describe('places for streams', () => {
   });
 });
 
-it("the rate changes while streams wait: never above the node's own", () => {
+it('the rate can change while streams wait, but never exceeds the node’s own limit', () => {
   const traffic = new SnapshotTraffic(1000);
   expect(traffic.out.take(100, 0)).toBe(true);
   traffic.limit(10_000);

@@ -6,7 +6,7 @@ import { callWith, RecordingSink, setCommand } from '../../../support/loop/comma
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
 test.each(['none', 'lfu'] as const)(
-  'a paused write causes no refusal and no eviction (policy %s)',
+  'a paused write causes no rejection and no eviction (policy %s)',
   (policy) => {
     const kv = createKv({ hashSeed: 7, valueBytesMax: 1024, firstSlot: 0, lastSlot: 16383, sliceSteps: 10 });
     const t = new ReplicaUnderTest([1], {}, kv).lead();

@@ -30,7 +30,7 @@ test('a batch is found by index and term, once', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('E27 another entry at the index is no reply: the commands are refused, and can be sent again', () => {
+test('E27 if another entry is committed at the index, the commands are rejected and can be retried', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1, 2), 100);
@@ -66,7 +66,7 @@ test('E27 an entry that was overwritten here gets its result if another leader c
   expect(sink.lines).toEqual(['2 refused NOT_LEADER 0: set k=2']);
 });
 
-test('E27 an index skipped by a snapshot leaves its waiters unknown, and only them', () => {
+test('E27 when a snapshot skips an index, only that index’s waiters get an unknown outcome', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   for (const index of [5, 6, 7]) proposals.add(index, 2, batchOf(sink, index), 0);
@@ -89,6 +89,6 @@ test('stopping answers every waiter once', () => {
   expect(sink.lines[0]).toBe('201: OUTCOME_UNKNOWN');
 });
 
-test('taking what was not proposed is an error of ours', () => {
+test('taking an entry that was not proposed is an internal error', () => {
   expect(() => new Proposals().take(3)).toThrow('no proposal');
 });

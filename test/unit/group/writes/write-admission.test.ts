@@ -1,6 +1,6 @@
 /**
- * Writes under a memory budget: which are proposed, which wait, which are refused, and that evictions come
- * before the writes that need them.
+ * Writes under a memory budget: which are proposed, which wait and which are rejected. Evictions must precede the
+ * writes that need them.
  */
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
@@ -24,7 +24,7 @@ import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { setRules } from '../../kv/rules/rule-driver.js';
 
-/** Of an item with a key of two bytes and a value of 82. */
+/** The size of an item with a 2-byte key and an 82-byte value. */
 const ITEM_BYTES = 100;
 const VALUE = 'v'.repeat(82);
 const key = (i: number): string => String.fromCharCode(97 + Math.floor(i / 26), 97 + (i % 26));
@@ -63,7 +63,7 @@ class Shard {
     this.write(token, setCommand(name, value));
   }
 
-  /** Answers and refusals since the last call, without the commands that come back. */
+  /** Replies and rejections since the last call, without the returned commands. */
   told(): string[] {
     return this.sink.take().map((line) => line.replace(/^(\d+) refused (\w+) .*$/s, '$1: refused $2'));
   }
@@ -110,8 +110,8 @@ class Shard {
   }
 }
 
-describe('a shard with room', () => {
-  it('writes as ever', () => {
+describe('a shard with free memory', () => {
+  it('writes normally', () => {
     const shard = new Shard(10 * ITEM_BYTES);
     const before = shard.ops().length;
     for (let i = 0; i < 10; i++) shard.set(i, key(i));
@@ -123,7 +123,7 @@ describe('a shard with room', () => {
 });
 
 describe('a shard at its budget', () => {
-  it('E92 evicts in the same entry, before the write that needs the room', () => {
+  it('E92 evicts in the same entry, before the write that needs the memory', () => {
     const shard = new Shard(10 * ITEM_BYTES);
     shard.fill(10);
     const before = shard.ops().length;
@@ -144,7 +144,7 @@ describe('a shard at its budget', () => {
     expect(shard.ops(before)).toEqual([[Op.eval]]);
   });
 
-  it('counts what is in flight: many writes in one turn never pass the budget', () => {
+  it('counts writes in flight, so many writes in one turn never exceed the budget', () => {
     const shard = new Shard(10 * ITEM_BYTES);
     for (let i = 0; i < 300; i++) {
       shard.set(i, key(i));
@@ -176,7 +176,7 @@ describe('a shard at its budget', () => {
     ]);
   });
 
-  it('keeps to a number of items, too', () => {
+  it('also enforces an item limit', () => {
     const shard = new Shard(0, 'lfu', 5);
     for (let i = 0; i < 50; i++) {
       shard.set(i, key(i));
@@ -186,7 +186,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.host.metrics.evicted('items').value).toBe(45);
   });
 
-  it('makes room for one large value in several entries of bounded length', () => {
+  it('frees memory for one large value in several entries of bounded length', () => {
     const count = 3 * EVICT_COUNT_MAX;
     const shard = new Shard(count * ITEM_BYTES);
     for (let i = 0; i < count; i++) shard.set(i, `k${String(i).padStart(4, '0')}`, 'v'.repeat(79));
@@ -202,7 +202,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.kv.charge).toBeLessThanOrEqual(count * ITEM_BYTES);
   });
 
-  it('goes down to a smaller budget without a write', () => {
+  it('shrinks to a smaller budget without waiting for a write', () => {
     const shard = new Shard(100 * ITEM_BYTES);
     shard.fill(100);
     shard.budget(20 * ITEM_BYTES);
@@ -217,7 +217,7 @@ describe('an overwrite in a full shard', () => {
     ['a swap of databases', 32 * ITEM_BYTES, 0],
     ['a swap of databases', 0, 32],
     ['renames', 40 * ITEM_BYTES, 0],
-  ])('exceeds the budget by at most a sixteenth behind %s (%i bytes, %i items)', (moves, bytes, items) => {
+  ])('exceeds the budget by at most a sixteenth after %s (%i bytes, %i items)', (moves, bytes, items) => {
     const shard = new Shard(bytes, 'none', items);
     shard.fill(32);
     if (moves !== 'renames') shard.write(0, call('swapdb', 0, 1));
@@ -241,10 +241,10 @@ describe('an overwrite in a full shard', () => {
   });
 });
 
-describe('what finds no room', () => {
-  it('waits, with all that comes behind it, and goes when there is some', () => {
+describe('a write that does not fit', () => {
+  it('waits, along with all later commands, and proceeds once memory is free', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
-    // Not applied yet, so that nothing can be named: what comes next waits.
+    // These writes aren't applied yet, so there are no eviction candidates, and the next write waits.
     for (const [token, name] of ['aa', 'bb', 'cc', 'dd'].entries()) shard.set(token, name);
     shard.t.turn();
     shard.write(4, delCommand('aa'));
@@ -256,7 +256,7 @@ describe('what finds no room', () => {
     expect(shard.t.kv.charge).toBeLessThanOrEqual(2 * ITEM_BYTES);
   });
 
-  it('is OUT_OF_MEMORY after a bounded time; deletes and reads behind it still go', () => {
+  it('fails with OUT_OF_MEMORY after a bounded time; later deletes and reads still run', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     shard.set(0, 'aa');
     shard.set(1, 'bb');
@@ -272,7 +272,7 @@ describe('what finds no room', () => {
     expect(shard.told()).toEqual(['0: ok', '1: ok', '3: 1']);
   });
 
-  it('is OUT_OF_MEMORY at once with policy none, and deletes make room', () => {
+  it('fails with OUT_OF_MEMORY immediately under policy none, and deletes free memory', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.fill(2);
     shard.set(1, 'zz');
@@ -284,7 +284,7 @@ describe('what finds no room', () => {
     expect(shard.told()).toEqual(['3: ok']);
   });
 
-  it('is told of for a minute, while the replica leads', () => {
+  it('is reported for a minute while the replica is the leader', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.fill(2);
     expect(shard.t.replica.isOutOfMemory).toBe(false);
@@ -295,7 +295,7 @@ describe('what finds no room', () => {
     expect(shard.t.replica.isOutOfMemory).toBe(false);
   });
 
-  it('is refused when it alone is larger than the budget', () => {
+  it('is rejected if it alone is larger than the budget', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.fill(2);
     shard.set(1, 'zz', 'v'.repeat(2 * ITEM_BYTES - 18));
@@ -307,7 +307,7 @@ describe('what finds no room', () => {
     expect(shard.t.kv.itemCount).toBe(1);
   });
 
-  it('is bounded in number: the oldest give way', () => {
+  it('waits in a bounded queue, which drops the oldest writes first', () => {
     const shard = new Shard(ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     for (let i = 0; i < 5000; i++) shard.set(i, 'aa');
     shard.t.turn();
@@ -317,7 +317,7 @@ describe('what finds no room', () => {
   });
 });
 
-test('who loses the leadership gives back what waits', () => {
+test('losing leadership rejects the waiting writes', () => {
   const shard = new Shard(ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
   shard.set(0, 'aa');
   shard.set(1, 'bb');
@@ -329,7 +329,7 @@ test('who loses the leadership gives back what waits', () => {
   expect(shard.t.replica.hasClientWork).toBe(false);
 });
 
-test('a follower that applies evictions of its own leadership has nothing to propose, and rests', () => {
+test('a follower that applies evictions from its own earlier leadership proposes nothing, and stays idle', () => {
   const shard = new Shard(3 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
   shard.fill(3);
   for (const name of ['xx', 'yy']) {
@@ -367,7 +367,7 @@ test('a new leader waits for what earlier ones left in the log', () => {
 });
 
 describe('a shard without a budget', () => {
-  it('refuses what a table could not hold, long before it could not, and takes deletes on', () => {
+  it('rejects writes well before the table’s capacity is reached, and still accepts deletes', () => {
     const shard = new Shard(0);
     shard.fill(2);
     const charge = { of: SHARD_BYTES_MAX - ITEM_BYTES };
@@ -383,13 +383,13 @@ describe('a shard without a budget', () => {
     expect(shard.t.kv.itemCount).toBe(2);
   });
 
-  it('is given no share above that', () => {
+  it('never gets a share above that limit', () => {
     expect(SHARD_BYTES_MAX).toBeLessThan(SMALL_ITEMS_BYTES_MAX);
   });
 });
 
-describe('what needs no room, and is all that its connection waits for', () => {
-  /** A shard whose leader may not evict yet: what needs room waits. */
+describe('a command that needs no memory and is its connection’s only pending command', () => {
+  /** A shard whose leader may not evict yet, so writes that need memory wait. */
   function waitingShard(): Shard {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     for (const [token, name] of ['aa', 'bb', 'cc', 'dd'].entries()) shard.set(token, name);
@@ -401,7 +401,7 @@ describe('what needs no room, and is all that its connection waits for', () => {
     shard.t.replica.submitWrite(command, 0, command.length, shard.sink, token, CommandFlag.alone);
   }
 
-  it('goes before what waits, in a batch of its own kind', () => {
+  it('overtakes waiting writes, in a batch of such commands', () => {
     const shard = waitingShard();
     expect(shard.ops(2).flat()).toEqual(['set', 'set']);
     writeAlone(shard, 4, delCommand('aa'));
@@ -413,7 +413,7 @@ describe('what needs no room, and is all that its connection waits for', () => {
     expect(shard.t.replica.hasClientWork).toBe(false);
   });
 
-  it('goes out of a batch with others, which keep their order', () => {
+  it('is split out of a mixed batch, whose other commands keep their order', () => {
     const shard = waitingShard();
     shard.set(4, 'ee');
     writeAlone(shard, 5, delCommand('aa'));
@@ -428,7 +428,7 @@ describe('what needs no room, and is all that its connection waits for', () => {
     expect(told.slice(4).map((line) => line[0])).toEqual(['2', '3', '4', '6', '7']);
   });
 
-  it('is in the first entry where it comes with what has to wait, and that is refused in its time', () => {
+  it('goes into the first entry when it arrives with a write that must wait, which is rejected at its deadline', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     shard.set(0, 'aa');
     shard.set(1, 'bb');
@@ -445,18 +445,18 @@ describe('what needs no room, and is all that its connection waits for', () => {
   });
 });
 
-describe('while a checkpoint keeps what is overwritten', () => {
+describe('while a checkpoint retains overwritten values', () => {
   const MIB = 1024 * 1024;
   const VALUE_BYTES = 16 * 1024;
   const COUNT = 400;
-  /** 6.25 MiB of items; what is kept may take a sixteenth of the budget and 4 MiB beyond it. */
+  /** 6.25 MiB of items. Retained values may exceed the budget by a sixteenth plus 4 MiB. */
   const BUDGET = 7 * MIB;
   const LIMIT = BUDGET * (1 + 1 / 16) + 4 * MIB;
 
   function overwrite(shard: Shard, from: number, to: number): void {
     for (let i = from; i < to; i++) {
       shard.set(i, `key${i % COUNT}`, 'w'.repeat(VALUE_BYTES));
-      if (i % 10 === 9) shard.settle(); // more in flight would need room as new items do
+      if (i % 10 === 9) shard.settle(); // more writes in flight would need memory, like new items
     }
   }
 
@@ -467,24 +467,27 @@ describe('while a checkpoint keeps what is overwritten', () => {
     return shard;
   }
 
-  it.each(['lfu', 'none'] as const)('writes wait, and go on as it is written; policy %s', (policy) => {
-    const shard = started(policy);
-    const source = shard.t.kv.snapshot();
-    overwrite(shard, 0, COUNT);
-    const { kv } = shard.t;
-    expect(kv.pinnedBytes).toBeGreaterThan(4 * MIB);
-    expect(kv.charge + kv.pinnedBytes).toBeLessThanOrEqual(LIMIT);
-    const early = shard.told().length;
-    expect(early).toBeGreaterThan(COUNT / 2);
-    expect(early).toBeLessThan(COUNT);
-    expect(kv.itemCount).toBe(COUNT); // nobody was evicted: it would have given nothing
-    while (source.next(MIB) !== null);
-    expect(kv.pinnedBytes).toBe(0);
-    shard.tickFor(50);
-    expect(shard.told()).toHaveLength(COUNT - early);
-  });
+  it.each(['lfu', 'none'] as const)(
+    'writes wait, and continue as the checkpoint progresses; policy %s',
+    (policy) => {
+      const shard = started(policy);
+      const source = shard.t.kv.snapshot();
+      overwrite(shard, 0, COUNT);
+      const { kv } = shard.t;
+      expect(kv.pinnedBytes).toBeGreaterThan(4 * MIB);
+      expect(kv.charge + kv.pinnedBytes).toBeLessThanOrEqual(LIMIT);
+      const early = shard.told().length;
+      expect(early).toBeGreaterThan(COUNT / 2);
+      expect(early).toBeLessThan(COUNT);
+      expect(kv.itemCount).toBe(COUNT); // nothing was evicted, because that would have freed no memory
+      while (source.next(MIB) !== null);
+      expect(kv.pinnedBytes).toBe(0);
+      shard.tickFor(50);
+      expect(shard.told()).toHaveLength(COUNT - early);
+    },
+  );
 
-  it('writes that waited too long are refused, deletes go on', () => {
+  it('writes that waited too long are rejected, but deletes continue', () => {
     const shard = started('lfu');
     const source = shard.t.kv.snapshot();
     overwrite(shard, 0, COUNT);

@@ -86,7 +86,7 @@ test('keeps the highest read barrier, and forgets it with the batch', () => {
   expect(builder.close(1).readBarrier).toBe(0);
 });
 
-test('a refused batch gives every sink its own bytes back, in order', () => {
+test('a rejected batch returns each sink’s own bytes, in order', () => {
   const builder = new WriteBatchBuilder();
   const a = new RecordingSink();
   const b = new RecordingSink();
@@ -103,6 +103,6 @@ test('a refused batch gives every sink its own bytes back, in order', () => {
   expect(b.lines).toEqual(['2 refused NOT_LEADER 4: set k=']);
 });
 
-test('refusing an empty batch (a time entry) answers nobody', () => {
+test('rejecting an empty batch (a time entry) sends no replies', () => {
   refuseBatch(new WriteBatchBuilder().close(1), 'NOT_LEADER', 0);
 });

@@ -11,7 +11,7 @@ import type { CommandSink } from '../../../../src/group/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
-/** Far above what a hold may last: so the core does not end the transfer by itself. */
+/** Much longer than a hold may last, so that the Raft core doesn't abort the transfer by itself. */
 const PATIENT = { electionTicks: 1000 };
 const IDS = [1, 2, 3];
 
@@ -30,7 +30,7 @@ function handingOver(options = {}): { t: ReplicaUnderTest; sink: RecordingSink }
   return { t, sink: new RecordingSink() };
 }
 
-/** Ticks pass for the replica, and time for its clock. */
+/** Advances both the replica's ticks and its clock. */
 function wait(t: ReplicaUnderTest, ms: number): void {
   for (let i = 0; i < ms; i += 10) {
     t.world.run(10);
@@ -39,7 +39,7 @@ function wait(t: ReplicaUnderTest, ms: number): void {
   }
 }
 
-test('E20 writes that come during a hand-over are held back, and name the new leader when it leads', () => {
+test('E20 writes that arrive during a transfer are held, and then rejected with the new leader’s id', () => {
   const { t, sink } = handingOver();
   write(t, sink, 1);
   write(t, sink, 2);
@@ -55,7 +55,7 @@ test('E20 writes that come during a hand-over are held back, and name the new le
   expect(t.replica.accepts).toBe(false);
 });
 
-test('E20 a vote for the target ends the hold, with nobody named', () => {
+test('E20 a vote for the target ends the hold, without naming a leader', () => {
   const { t, sink } = handingOver();
   write(t, sink, 1);
   t.settle();
@@ -65,7 +65,7 @@ test('E20 a vote for the target ends the hold, with nobody named', () => {
   expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
 });
 
-test('E20 what was held back is proposed, in its order, when the target did not take over', () => {
+test('E20 held writes are proposed in order if the target did not take over', () => {
   const { t, sink } = handingOver({ electionTicks: 10 });
   write(t, sink, 1);
   const get = getCommand('a');
@@ -79,7 +79,7 @@ test('E20 what was held back is proposed, in its order, when the target did not 
   expect(sink.lines).toEqual(['1: ok', '2: "1"', '3: ok']);
 });
 
-test('E20 a leader just elected takes writes in, and proposes them behind its first entry', () => {
+test('E20 a newly elected leader accepts writes, and proposes them after its first entry', () => {
   const t = new ReplicaUnderTest(IDS);
   const sink = new RecordingSink();
   t.replica.raft.campaign();
@@ -99,7 +99,7 @@ test('E20 a leader just elected takes writes in, and proposes them behind its fi
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('E20 what is held back is bounded: past it all of it is refused, until the hand-over is over', () => {
+test('E20 held writes are bounded: above the limit all are rejected until the transfer ends', () => {
   const { t, sink } = handingOver({ electionTicks: 10 });
   const count = (HELD_BATCHES_MAX + 1) * ENTRY_COMMANDS_MAX;
   for (let i = 0; i < count; i++) write(t, sink, i);
@@ -121,7 +121,7 @@ test('E20 what is held back is bounded: past it all of it is refused, until the 
   expect(sink.lines).toEqual(['2: ok']);
 });
 
-test('E20 nothing is held back for longer than its time, by a leader that can commit nothing either', () => {
+test('E20 no write is held beyond the time limit, even by a leader that cannot commit', () => {
   const { t, sink } = handingOver(PATIENT);
   write(t, sink, 1);
   wait(t, HOLD_MS_MAX);
@@ -142,7 +142,7 @@ test('E20 nothing is held back for longer than its time, by a leader that can co
   expect(alone.entries()).toHaveLength(1);
 });
 
-test('a node that stops refuses what it held back: it certainly did not run', () => {
+test('a stopping node rejects held writes as definitely not executed', () => {
   const { t, sink } = handingOver();
   write(t, sink, 1);
   t.settle();
@@ -150,7 +150,7 @@ test('a node that stops refuses what it held back: it certainly did not run', ()
   expect(sink.lines).toEqual(['1 refused UNAVAILABLE 1: set a=1']);
 });
 
-test('a command too large for a link is refused before the append, and its neighbors are applied', () => {
+test('a command too large for a link is rejected before the append, and its neighbors are applied', () => {
   expect(FRAME_BYTES_MAX - APPENDED_ENTRY_BYTES_MAX).toBeGreaterThanOrEqual(4 * 1024 * 1024);
   const t = new ReplicaUnderTest([1]).lead();
   const sink = new RecordingSink();

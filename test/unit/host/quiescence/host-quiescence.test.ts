@@ -51,7 +51,7 @@ function write(node: TestNode, group: number, sink: RecordingSink, ttlMs = 0): v
   node.replica(group).submitWrite(command, 0, command.length, sink, group);
 }
 
-test('E85 quiet groups send nothing of their own, and their number costs nothing', () => {
+test('E85 quiesced groups send no messages of their own, and their number adds no cost', () => {
   const costs = [4, GROUPS].map((groups) => {
     const hosts = makeQuiet(groups, true);
     const terms = groupsOf(groups).map((group) => hosts.node(1).replica(group).raft.term);
@@ -71,7 +71,7 @@ test('E85 quiet groups send nothing of their own, and their number costs nothing
   expect(costs[1]).toBe(costs[0]);
 });
 
-test('a write and a read of a quiet group are answered at once; then it is quiet again', () => {
+test('a write and a read on a quiesced group are answered immediately, and the group then quiesces again', () => {
   const hosts = makeQuiet(3);
   const leader = hosts.leader(1);
   const sink = new RecordingSink();
@@ -81,7 +81,7 @@ test('a write and a read of a quiet group are answered at once; then it is quiet
   leader.replica(1).submitRead(command, 0, command.length, sink, 2);
   hosts.world.run(TICK_MS);
   expect(sink.lines).toEqual(['1: ok', '2: "1"']);
-  // The others slept on.
+  // The other groups stayed quiesced.
   expect(hosts.nodes.every((node) => node.replica(2).raft.quiesced && node.replica(3).raft.quiesced)).toBe(
     true,
   );
@@ -89,7 +89,7 @@ test('a write and a read of a quiet group are answered at once; then it is quiet
   expect(hosts.agree(1)).toBe(true);
 });
 
-test('E111 a dead node: its groups are led again within 5 s, all groups serve, and all are quiet again', () => {
+test('E111 after a node dies, its groups have new leaders within 5 s, and all groups serve and quiesce again', () => {
   const hosts = makeQuiet(GROUPS);
   const dead = hosts.leader(1);
   const others = hosts.nodes.filter((node) => node !== dead);
@@ -100,7 +100,7 @@ test('E111 a dead node: its groups are led again within 5 s, all groups serve, a
   const before = terms();
   dead.host.halt();
   hosts.peers.isolate(dead.id);
-  // Detection, one time-out drawn at random, and for some a second one: both campaigned.
+  // Allow for failure detection, one random timeout, and a second one for groups where both replicas campaigned.
   const isLed = (group: number): boolean => others.some((node) => node.replica(group).serves);
   hosts.world.until(() => orphans.every(isLed), 'every group is led', 5000);
   hosts.world.until(() => isQuiet(hosts, GROUPS, others), 'quiet without the dead', 5000);
@@ -115,7 +115,7 @@ test('E111 a dead node: its groups are led again within 5 s, all groups serve, a
   expect(others.map((node) => node.count('raft_quiesces_total'))).toEqual(quietBefore);
 });
 
-test('E111 a follower’s node that was cut off is caught up when it is heard again, without an election', () => {
+test('E111 a partitioned follower catches up when it reconnects, without an election', () => {
   const hosts = makeQuiet(8);
   const leader = hosts.leader(1);
   const away = hosts.node((leader.id % 3) + 1);
@@ -135,7 +135,7 @@ test('E111 a follower’s node that was cut off is caught up when it is heard ag
   expect(terms()).toEqual(before);
 });
 
-test('E111 a learner’s node that was cut off is caught up when it is heard again, though a learner asks nobody', () => {
+test('E111 a partitioned learner catches up when it reconnects, even though learners send no requests', () => {
   const hosts = makeQuiet(1);
   const leader = hosts.leader(1);
   const away = hosts.node((leader.id % 3) + 1);
@@ -155,12 +155,12 @@ test('E111 a learner’s node that was cut off is caught up when it is heard aga
   hosts.world.until(() => hosts.agree(1), 'caught up', 1000);
 });
 
-test('E111 the leader’s node restarts within a heartbeat: its boot number wakes those that follow it', () => {
+test('E111 if the leader’s node restarts within a heartbeat, its new boot number wakes the followers', () => {
   const hosts = makeQuiet(GROUPS);
   const old = hosts.leader(1);
   const orphans = ledBy(hosts, old, GROUPS);
   const others = hosts.nodes.filter((node) => node !== old);
-  // The new life has not loaded its groups yet: it says no more than that it lives.
+  // The new process hasn't loaded its groups yet, so it only reports that it's alive.
   old.host.halt();
   const writer = new RaftFrameWriter();
   const heartbeat = (): void => {
@@ -173,11 +173,11 @@ test('E111 the leader’s node restarts within a heartbeat: its boot number wake
   heartbeat();
   const isLed = (group: number): boolean => others.some((node) => node.replica(group).serves);
   hosts.world.until(() => orphans.every(isLed), 'every group is led', 5000);
-  // Of the groups led elsewhere all awoke, and none changed its leader.
+  // All groups with leaders on other nodes woke up, and none changed its leader.
   hosts.world.until(() => isQuiet(hosts, GROUPS, others), 'quiet again', 10_000);
 });
 
-test('E111 a leader’s replica that stops alone: the others elect a new leader, its node’s other groups sleep on', () => {
+test('E111 when only the leader’s replica stops, its group elects a new leader, and the node’s other groups stay quiesced', () => {
   const hosts = makeQuiet(GROUPS);
   const leader = hosts.leader(1);
   const others = hosts.nodes.filter((node) => node !== leader);
@@ -195,7 +195,7 @@ test('E111 a leader’s replica that stops alone: the others elect a new leader,
   write(hosts.leader(1, leader.id), 1, sink);
   hosts.world.until(() => sink.lines.length === 1, 'answered');
   expect(sink.lines).toEqual(['1: ok']);
-  // The stopped one is mute on a node that lives: after a while it holds nobody awake.
+  // The stopped replica is silent on a live node. After a while it no longer keeps the group awake.
   hosts.world.until(() => others.every((node) => node.replica(1).raft.quiesced), 'quiet again');
   expect(
     groupsOf(GROUPS)
@@ -204,7 +204,7 @@ test('E111 a leader’s replica that stops alone: the others elect a new leader,
   ).toEqual(before.slice(1));
 });
 
-test('an offer that was overtaken by the end of its leadership puts nobody to sleep', () => {
+test('a quiesce offer that arrives after its sender’s leadership ended quiesces no replica', () => {
   const hosts = makeHosts(1);
   const leader = hosts.leader(1);
   const follower = hosts.node((leader.id % 3) + 1);
@@ -228,14 +228,14 @@ test('an offer that was overtaken by the end of its leadership puts nobody to sl
   frame(1, 1, offer);
   hosts.world.run(0.5);
   expect(follower.replica(1).raft.quiesced).toBe(true);
-  // The same from an earlier life, in the turn in which the later one is heard of.
+  // The same offer from an earlier process, in the turn in which the new process is first seen.
   frame(1, 1, offer);
   frame(2, 0);
   hosts.world.run(0.5);
   expect(follower.replica(1).raft.quiesced).toBe(false);
 });
 
-test('E85 a quiet group wakes when an item fell due, drops it, and sleeps again', () => {
+test('E85 a quiesced group wakes when an item expires, removes it, and quiesces again', () => {
   const hosts = makeHosts(1);
   const leader = hosts.leader(1);
   const sink = new RecordingSink();
@@ -248,7 +248,7 @@ test('E85 a quiet group wakes when an item fell due, drops it, and sleeps again'
   expect(isQuiet(hosts, 1)).toBe(true);
 });
 
-test('an item that is due within a second is waited for', () => {
+test('a group stays awake for an item that expires within a second', () => {
   const hosts = makeHosts(1);
   const leader = hosts.leader(1);
   hosts.world.until(() => isQuiet(hosts, 1), 'quiet');
@@ -257,12 +257,12 @@ test('an item that is due within a second is waited for', () => {
   expect(leader.machines.get(1)?.itemCount).toBe(0);
 });
 
-test('a node that stood still lets its leaders be heard before the others have elected new ones', () => {
+test('a node that was stalled sends its leaders’ heartbeats before the other nodes elect new leaders', () => {
   const hosts = makeQuiet(8, true);
   const stalled = hosts.leader(1);
   const led = ledBy(hosts, stalled, 8);
   const terms = led.map((group) => stalled.replica(group).raft.term);
-  // Its clock runs on, its timers don't: a turn after the stall is the first thing that happens.
+  // Its clock keeps running but its timers don't, so the first event after the stall is a turn.
   hosts.peers.frames.length = 0;
   const { clock } = stalled;
   const stallMs = 4.1 * ELECTION_MS;
@@ -278,7 +278,7 @@ test('a node that stood still lets its leaders be heard before the others have e
 });
 
 test.each([null, { promiseMs: 100, holdMs: 88, startedAtMs: 0 }])(
-  'E111 an idle group sleeps with lease %o, and a read just before it falls asleep starts no election',
+  'E111 an idle group quiesces with lease %o, and a read just before that starts no election',
   (lease) => {
     for (let afterMs = 150; afterMs < 350; afterMs += lease === null ? 5 : 40) {
       const hosts = new TestHosts(3, { seed: 5, raft: { lease } });
@@ -302,7 +302,7 @@ test.each([null, { promiseMs: 100, holdMs: 88, startedAtMs: 0 }])(
   },
 );
 
-test('E111 a dead node’s follower is owed a snapshot: its group sleeps all the same, and streams it when the node is back', () => {
+test('E111 a group quiesces even if a dead node’s follower needs a snapshot, and streams it when the node returns', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 5 });
   hosts.start();
@@ -315,7 +315,7 @@ test('E111 a dead node’s follower is owed a snapshot: its group sleeps all the
     write(leader, 1, sink);
     hosts.world.until(() => sink.lines.length === i, 'written');
   }
-  // It asks for its entries, which are gone, and falls away again.
+  // The follower requests entries that were compacted, and then disconnects again.
   hosts.peers.healAll();
   const { streams } = leader.replica(1).checkpoints;
   hosts.world.until(() => streams.status().length > 0, 'a snapshot is owed');
@@ -329,7 +329,7 @@ test('E111 a dead node’s follower is owed a snapshot: its group sleeps all the
   hosts.world.until(() => isQuiet(hosts, 1), 'all quiet', 5000);
 });
 
-test('a leader tidies its table up before its group sleeps, but not for ever', () => {
+test('a leader cleans up its table before the group quiesces, but only for a limited time', () => {
   const hosts = makeHosts(1);
   let isCompacting = true;
   for (const node of hosts.nodes)

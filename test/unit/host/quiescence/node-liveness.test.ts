@@ -1,4 +1,4 @@
-/** Whether one node takes another for up or down, by the frames that come from it or fail to come. */
+/** How a node decides whether a peer is up or down, based on the frames that it receives from that peer. */
 import { expect, test } from 'vitest';
 import { EndedLeaderships, NodeLiveness } from '../../../../src/host/quiescence.js';
 import type { LeadershipEndings, RaftFrameHeader } from '../../../../src/codec/index.js';
@@ -17,12 +17,12 @@ function heard(...headers: RaftFrameHeader[]): NodeLiveness {
   return liveness;
 }
 
-test('E111 a higher boot number loses all that follow the node; frames of an earlier life say nothing', () => {
+test('E111 a higher boot number invalidates all of the node’s leaderships; frames from an earlier process are ignored', () => {
   const liveness = heard(header(3, 5));
   expect(liveness.noteFrame(2, header(2, 9, [1]), 10)).toBe(false);
   expect(liveness.takeEvents()).toEqual([]);
   expect(liveness.noteFrame(2, header(4), 10)).toBe(true);
-  expect(liveness.noteFrame(3, header(4), 10)).toBe(false); // new, not started again
+  expect(liveness.noteFrame(3, header(4), 10)).toBe(false); // a new node, not a restart
   liveness.takeEvents();
   expect(liveness.noteFrame(2, header(5), 10)).toBe(true);
   expect(liveness.takeEvents()).toEqual([
@@ -33,7 +33,7 @@ test('E111 a higher boot number loses all that follow the node; frames of an ear
   expect(liveness.isCurrent(2, header(5))).toBe(true);
 });
 
-test('a node that lost its boot number is heard under a lower one, once nothing of its earlier life can be on its way', () => {
+test('a node that lost its boot number is accepted with a lower one, once no frames from its earlier process can be in flight', () => {
   const liveness = heard(header(9));
   liveness.onProcessEnded(2);
   expect(liveness.noteFrame(2, header(4), 5000)).toBe(false);
@@ -43,7 +43,7 @@ test('a node that lost its boot number is heard under a lower one, once nothing 
   expect(liveness.isCurrent(2, header(4))).toBe(true);
 });
 
-test('a node is up since its present process was first heard, unless it is silent', () => {
+test('a node counts as up since the first frame from its current process, unless it is silent', () => {
   const liveness = heard(header(1));
   const isUpFor = (forMs: number, nowMs: number): boolean => liveness.isUpFor(2, forMs, nowMs);
   expect([isUpFor(100, 99), isUpFor(100, 100)]).toEqual([false, true]);
@@ -56,7 +56,7 @@ test('a node is up since its present process was first heard, unless it is silen
   expect(liveness.isUpFor(3, 0, 300)).toBe(false);
 });
 
-test('E111 ended leaderships are told by group, or by all when some were missed', () => {
+test('E111 ended leaderships are reported per group, or for all groups if some reports were missed', () => {
   const liveness = heard(header(1, 2, [7, 8]));
   liveness.noteFrame(2, header(1, 2, [7, 8]), 10);
   expect(liveness.takeEvents()).toEqual([]);
@@ -74,7 +74,7 @@ test.each([
   [false, 4 * SILENCE_MS],
   [true, SILENCE_MS],
 ])(
-  'a node is down after a silence that depends on its link (down: %s), and back when it is heard',
+  'a node is down after a silence that depends on its link (down: %s), and up again after its next frame',
   (isLinkDown, limitMs) => {
     const liveness = heard(header(1));
     if (isLinkDown) liveness.onLinkDown(2);
@@ -94,36 +94,36 @@ test.each([
   },
 );
 
-test('E113 a judgement that comes late is put off once, and tells of the own stall when that was long', () => {
+test('E113 a late check is postponed once, and reports the local stall if it was long', () => {
   const liveness = heard(header(1));
   liveness.checkTimeouts(0);
   liveness.checkTimeouts(5000);
   expect(liveness.takeEvents()).toEqual([{ kind: 'stalled' }]);
   expect(liveness.isDown(2)).toBe(false);
-  // Late again and again: not put off for ever.
+  // A check that is late repeatedly isn't postponed forever.
   liveness.checkTimeouts(5200);
   expect(liveness.isDown(2)).toBe(true);
 });
 
-test('a node whose process has ended is down at once, told once, and back with its next word', () => {
+test('a node whose process exited is down immediately, is reported once, and is up again after its next frame', () => {
   const liveness = heard(header(1));
   liveness.onProcessEnded(2);
   liveness.onProcessEnded(2);
-  liveness.onProcessEnded(3); // never heard: nobody follows it
+  liveness.onProcessEnded(3); // never seen, so no replica follows it
   expect(liveness.takeEvents()).toEqual([{ kind: 'process_ended', node: 2 }]);
   expect(liveness.isDown(2)).toBe(true);
   liveness.noteFrame(2, header(2), 100);
   expect(liveness.isDown(2)).toBe(false);
 });
 
-test('a node that was never heard counts as down', () => {
+test('a node that has never sent a frame counts as down', () => {
   expect(heard().isDown(9)).toBe(true);
 });
 
-test('a header tells of ended leaderships: their number for ever, the groups for two seconds, at most 64', () => {
+test('a header reports ended leaderships: their count permanently, and up to 64 groups for two seconds', () => {
   const ended = new EndedLeaderships();
   const tell = (nowMs: number): LeadershipEndings | null => ended.forHeader(nowMs);
-  ended.onRole(1, false, 0); // was never led here
+  ended.onRole(1, false, 0); // this node never led the group
   expect(tell(0)).toBe(null);
   for (let group = 1; group <= 70; group++) ended.onRole(group, true, 0);
   expect(tell(0)).toBe(null);

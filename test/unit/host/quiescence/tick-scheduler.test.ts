@@ -6,7 +6,7 @@ import { TickScheduler } from '../../../../src/host/quiescence.js';
 
 const TICK_MS = 50;
 
-/** Sleeping replicas, of which some have items due: they fall asleep again as soon as they were woken. */
+/** Quiesced replicas, some of which have expired items. They quiesce again as soon as they are woken. */
 class Sleepers {
   readonly due = new Set<number>();
   readonly woken: number[] = [];
@@ -30,7 +30,7 @@ class Sleepers {
   }
 }
 
-test('one of a thousand is woken within a second of its time', () => {
+test('one replica among a thousand is woken within a second of its due time', () => {
   const sleepers = new Sleepers(1000);
   sleepers.run(700);
   for (const group of [3, 500, 999]) {
@@ -44,7 +44,7 @@ test('one of a thousand is woken within a second of its time', () => {
 });
 
 test.each([1000, 5000])(
-  'where all of %i have items due at all times, each is woken once a minute or so',
+  'if all %i replicas always have expired items, each is woken about once a minute',
   (count) => {
     const sleepers = new Sleepers(count);
     for (let group = 0; group < count; group++) sleepers.due.add(group);

@@ -1,4 +1,4 @@
-/** Goal: a term has one leader with one log, also when a candidate loses power before anything that it did is durable. */
+/** Goal: a term has one leader with one log, even if a candidate loses power before any of its writes are durable. */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../../src/base/index.js';
 import type { Message } from '../../../../src/raft/index.js';
@@ -13,7 +13,7 @@ import { RaftCluster } from '../../../support/raft/cluster.js';
 
 const GUARDED = { preVote: true, checkQuorum: true };
 
-/** Takes all Readys, then delivers what `passes` lets through, until nothing moves. The rest is lost. */
+/** Processes all Readys and delivers the messages that `passes` accepts until the cluster is idle. Drops the rest. */
 function play(cluster: RaftCluster, passes: (message: Message) => boolean = () => true): void {
   for (let moved = true; moved;) {
     moved = false;
@@ -63,11 +63,11 @@ test('E145 a candidate that loses power before its vote is durable does not lead
   for (const id of [2, 3]) expect(cluster.at(id).applied).toEqual(cluster.at(1).applied);
 });
 
-test('E145 a vote that was given to a longer log does not elect what a loss of power left of it', () => {
+test('E145 a vote granted for a longer log does not elect a candidate whose log was shortened by a power loss', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2, 3]));
   cluster.raft(3).campaign();
   cluster.settle();
-  // An entry is committed by 3 and 2; replica 1 has it, and its disk has not.
+  // Replicas 3 and 2 commit an entry. Replica 1 has it in memory, but not on disk.
   cluster.at(1).slow = true;
   cluster.raft(3).propose(encodeUtf8('X'));
   play(cluster);
@@ -80,7 +80,7 @@ test('E145 a vote that was given to a longer log does not elect what a loss of p
   cluster.at(1).slow = false;
   cluster.at(1).start();
   cluster.raft(1).campaign();
-  // The answers to its first requests come now.
+  // The responses to its first requests arrive now.
   for (const message of late) cluster.deliver(message);
   play(cluster, (message) => message.type !== 'vote');
   expect([cluster.raft(1).role, cluster.raft(1).lastIndex]).toEqual(['candidate', 1]);

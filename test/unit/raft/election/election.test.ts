@@ -77,7 +77,7 @@ test('E18 a candidate’s own vote of an older campaign does not count in the ne
   expect(pair.role).toBe('leader');
 });
 
-test('E15 PreVote: a replica that hears nobody keeps its term, however long', () => {
+test('E15 PreVote: an isolated replica never raises its term', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   for (let i = 0; i < 1000; i++) raft.tick(true);
   expect([raft.role, raft.term]).toEqual(['precandidate', 0]);
@@ -93,14 +93,14 @@ test('a prevote changes nothing at the voter, and a majority of them starts the 
   const raft = makeFollower(IDS, [], GUARDED);
   raft.campaign();
   settle(raft);
-  // A grant for another term is an old one.
+  // A vote granted for another term is stale.
   raft.step(makeMessage('vote_response', { pre: true, term: 2 }));
   expect(raft.role).toBe('precandidate');
   raft.step(makeMessage('vote_response', { pre: true, term: 1 }));
   expect([raft.role, raft.term]).toEqual(['candidate', 1]);
 });
 
-test('a refused prevote of a later term brings the precandidate up to date', () => {
+test('a prevote rejection with a later term updates the precandidate’s term', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.campaign();
   raft.step(makeMessage('vote_response', { pre: true, granted: false, term: 8 }));
@@ -114,7 +114,7 @@ test('E16 a replica that hears from its leader ignores vote requests, except on 
     settle(raft);
     raft.step(makeMessage('vote', { from: 3, term: 5, pre }));
     expect([raft.term, raft.leader, raft.hasReady()]).toEqual([1, 2, false]);
-    // The base election time-out later the leader is given up.
+    // After the base election timeout, the follower considers the leader lost.
     for (let i = 0; i < 10; i++) raft.tick(false);
     raft.step(makeMessage('vote', { from: 3, term: 5, pre }));
     expect(grants(raft)).toEqual([3]);
@@ -125,7 +125,7 @@ test('E16 a replica that hears from its leader ignores vote requests, except on 
   expect(grants(raft)).toEqual([3]);
 });
 
-test('a follower whose leader’s process has ended votes for others at once, and campaigns after `patienceTicks`', () => {
+test('a follower whose leader’s process has exited votes for others at once, and campaigns after `patienceTicks`', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.step(makeMessage('heartbeat', { from: 2 }));
   settle(raft);
@@ -140,7 +140,7 @@ test('a follower whose leader’s process has ended votes for others at once, an
   expect(raft.role).toBe('precandidate');
 });
 
-test('a leader that was wrongly said to have ended is followed again, with the old patience', () => {
+test('a leader that was wrongly reported as exited is followed again, with the normal timeout', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.step(makeMessage('heartbeat', { from: 2 }));
   raft.loseLeader(1);
@@ -165,10 +165,10 @@ test('E16 a leader ignores vote requests while a quorum answers it, and steps do
   expect([raft.role, raft.term]).toEqual(['follower', 1]);
 });
 
-test('E17 even with equal timers at their least value a lost leader is replaced within a few time-outs', () => {
+test('E17 a lost leader is replaced within a few timeouts, even if all timers start at the minimum', () => {
   for (let seed = 1; seed <= 100; seed++) {
     const prng = new Prng(seed);
-    // The first draw of each is equal; what follows is random.
+    // Every replica draws the same first timeout. Later ones are random.
     const optionsOf = (): object => {
       let draws = 0;
       return { ...GUARDED, random: (limit: number) => (draws++ < 3 ? 0 : prng.below(limit)) };
@@ -184,7 +184,7 @@ test('E17 even with equal timers at their least value a lost leader is replaced 
   }
 });
 
-test('E19 duelling candidates, also in even groups: elected in bounded time over 1,000 seeds', () => {
+test('E19 dueling candidates elect a leader in bounded time over 1,000 seeds, even with an even number of voters', () => {
   for (let seed = 1; seed <= 1000; seed++) {
     const prng = new Prng(seed);
     const voters = [1, 2, 3, 4].slice(0, seed % 2 === 0 ? 2 : 4);
@@ -202,7 +202,7 @@ test('E19 duelling candidates, also in even groups: elected in bounded time over
   }
 });
 
-test('E19 a bare higher term does not make a follower wait longer: one that can win is not held back', () => {
+test('E19 a higher term alone does not reset a follower’s timer, so a replica that can win is not delayed', () => {
   const raft = makeFollower(IDS, makeEntries([1, 1]));
   for (let i = 0; i < 9; i++) raft.tick(true);
   raft.step(makeMessage('vote', { term: 5 }));
@@ -211,7 +211,7 @@ test('E19 a bare higher term does not make a follower wait longer: one that can 
   expect([raft.role, raft.term]).toEqual(['candidate', 6]);
 });
 
-test('E113 late ticks decide nothing until the sockets were polled', () => {
+test('E113 late ticks trigger no timeouts until the sockets have been polled', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.step(makeMessage('heartbeat'));
   settle(raft);
@@ -250,7 +250,8 @@ test('E103 a suspect replica never campaigns, votes or acknowledges, and still f
     makeMessage('vote', { term: 2 }),
   ];
   for (const message of messages) raft.step(message);
-  // It calls for a successor when nobody speaks to it, and in answer to a heartbeat; nothing that counts leaves it.
+  // It requests a replacement when it receives no messages, and in response to a heartbeat. It sends nothing that
+  // counts toward a quorum.
   expect(new Set(sent(raft).map(({ type }) => type))).toEqual(new Set(['suspect']));
   expect([raft.role, raft.term, raft.leader, raft.status().vote]).toEqual(['follower', 3, 2, 0]);
 });
@@ -265,7 +266,7 @@ test('a suspect replica starts even from a log that lost its end and a hard stat
   expect([raft.term, raft.commit, raft.status().vote]).toEqual([4, 0, 0]);
 });
 
-test('the only voter leads at its first tick; without voters nobody ever leads', () => {
+test('a sole voter becomes the leader on its first tick; a group without voters never has a leader', () => {
   const alone = makeFollower([1], [], GUARDED);
   alone.tick(true);
   settle(alone);
@@ -297,7 +298,7 @@ test('a joint election needs both majorities', () => {
   expect(raft.role).toBe('leader');
 });
 
-test('a refused candidate gives up its campaign', () => {
+test('a rejected candidate ends its campaign', () => {
   const raft = makeCandidate();
   for (const from of [2, 3]) raft.step(makeMessage('vote_response', { from, granted: false }));
   expect([raft.role, raft.term]).toEqual(['follower', 1]);

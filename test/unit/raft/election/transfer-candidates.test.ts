@@ -1,4 +1,7 @@
-/** Goal: a leadership goes only to who can take it over. Method: a status with one follower of each kind. */
+/**
+ * Goal: leadership is transferred only to a replica that can take over. Method: a status with one follower of each
+ * kind.
+ */
 import { expect, it } from 'vitest';
 
 import {
@@ -24,7 +27,7 @@ function status(...followers: FollowerStatus[]): RaftStatus {
   return { configuration, followers, lastIndex: 1000 } as unknown as RaftStatus;
 }
 
-it('passes over learners, the silent, the suspect and those that do not follow', () => {
+it('skips learners and replicas that are unresponsive, suspect or not replicating', () => {
   const found = transferCandidates(
     status(
       follower(2),
@@ -38,7 +41,7 @@ it('passes over learners, the silent, the suspect and those that do not follow',
   expect(found.map(({ id }) => id)).toEqual([2, 6]);
 });
 
-it('counts a few entries behind as none', () => {
+it('treats a follower that is a few entries behind as caught up', () => {
   const lags = [1000, 936, 935, 0].map((match) => transferLag(follower(2, { match }), status()));
   expect(lags).toEqual([0, 0, 1, 936]);
 });

@@ -49,7 +49,7 @@ test('E20 a lost timeout_now message is sent again', () => {
   expect(orders(raft)).toEqual([2]);
 });
 
-test('E20 proposals are refused while it runs; it ends by itself after an election time-out', () => {
+test('E20 proposals are rejected during a transfer, which is aborted after an election timeout', () => {
   const raft = makeSettledLeader();
   raft.transferLeader(3);
   for (let i = 0; i < 9; i++) raft.tick(true);

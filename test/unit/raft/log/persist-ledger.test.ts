@@ -9,7 +9,7 @@ test('a confirmed Ready confirms all older ones', () => {
   expect(ledger.takeUpTo(4)).toMatchObject({ number: 4, lastIndex: 40 });
 });
 
-test('E25 cutting the log lowers what every open Ready confirms', () => {
+test('E25 truncating the log lowers the index that each pending Ready confirms', () => {
   const ledger = new PersistLedger();
   ledger.add(1, 5, 1, 0);
   ledger.clamp(4);

@@ -26,7 +26,7 @@ test('E33 a slice at the byte limit takes what fits exactly, and one entry when 
   expect(lengths).toEqual([1, 1, 1, 1, 2, 2]);
 });
 
-test('cutting drops a suffix, or everything, and the next entry follows', () => {
+test('truncation drops a suffix or all entries, and appending continues from there', () => {
   const tail = makeTail(5, 5);
   tail.truncateFrom(8);
   expect([tail.first, tail.next, tail.has(7), tail.has(8)]).toEqual([5, 8, true, false]);

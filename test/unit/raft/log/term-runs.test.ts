@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { TermRuns } from '../../../../src/raft/log.js';
 
-/** The log of figure 7's follower (f) behind a truncation point. */
+/** The log of follower (f) in figure 7, after a truncation point. */
 function makeRuns(): TermRuns {
   const runs = [
     { index: 11, term: 2 },
@@ -18,7 +18,7 @@ test('terms are known from the truncation point to the end, and nowhere else', (
   expect(terms).toEqual([0, 1, 2, 2, 3, 3, 7, 7, 0]);
 });
 
-test('cutting and appending moves the end', () => {
+test('truncating and appending move the end of the log', () => {
   const runs = makeRuns();
   runs.truncateFrom(14);
   expect([runs.lastIndex, runs.lastTerm]).toEqual([13, 2]);
@@ -52,7 +52,7 @@ test('the conflict hint skips whole terms above the one asked for', () => {
   expect(runs.greatestUpTo(5, 3)).toBe(5);
 });
 
-test('runs that could not be a log are refused', () => {
+test('runs that cannot describe a valid log are rejected', () => {
   expect(() => new TermRuns(10, 1, [{ index: 12, term: 2 }], 12)).toThrow('does not follow');
   expect(() => new TermRuns(10, 3, [{ index: 11, term: 2 }], 11)).toThrow('term decreases from 3 to 2');
   expect(() => new TermRuns(10, 1, [], 11)).toThrow('0 term runs');
@@ -60,7 +60,7 @@ test('runs that could not be a log are refused', () => {
   expect(() => makeRuns().append(21, 6)).toThrow('term decreases from 7 to 6');
 });
 
-test('runs answer as a plain list of terms does', () => {
+test('runs return the same results as a plain list of terms', () => {
   for (let seed = 1; seed <= 200; seed++) {
     const prng = new Prng(seed);
     const runs = new TermRuns(0, 0, [], 0);

@@ -1,4 +1,4 @@
-/** Changes of members: what is refused, what is entered, and what a change means for leaders, reads and newcomers. */
+/** Membership changes: which are rejected, which are appended, and how they affect leaders, reads and new members. */
 import { expect, test } from 'vitest';
 import { isJoint, NO_CONFIGURATION, type Configuration, type Raft } from '../../../../src/raft/index.js';
 import { isJoint as joint, leaveJoint, planChange } from '../../../../src/raft/configuration.js';
@@ -14,7 +14,7 @@ import {
 import { RaftCluster } from '../../../support/raft/cluster.js';
 
 const IDS = [1, 2, 3];
-/** From now on replica 3 is made anew as one whose disk lost something. */
+/** Once set, replica 3 is recreated as a replica that lost data on disk. */
 let isLost = false;
 
 function planned(current: Configuration, change: Omit<Parameters<typeof planChange>[1], 'expectedVersion'>) {
@@ -127,7 +127,7 @@ test('E43 a learner that is far behind, or is being sent the state, is not promo
   expect(cluster.raft(2).configuration.voters).toEqual([1, 2]);
 });
 
-test('E44 a snapshot with an older configuration than the one in force changes the state, and not the configuration', () => {
+test('E44 a snapshot whose configuration is older than the current one replaces the state but not the configuration', () => {
   const inForce = makeConfiguration([1, 2, 3, 4], { version: 6 });
   const raft = makeFollower(IDS, [], {}, { configuration: inForce });
   const snapshot = { index: 9, term: 1, configuration: makeConfiguration(IDS, { version: 3 }) };
@@ -205,7 +205,7 @@ test('E39 if the leader crashes after any message of a joint change, the next le
     leader.campaign();
     cluster.settle();
     leader.proposeChange({ expectedVersion: 1, promote: [4, 5], remove: [1, 2] });
-    // One message after the other; Readys are taken as they come.
+    // Deliver one message at a time, and process each Ready immediately.
     for (let i = 0; i < delivered; i++) {
       for (const id of cluster.ids()) while (cluster.raft(id).hasReady()) cluster.take(id);
       const message = cluster.network.shift();
@@ -223,7 +223,7 @@ test('E39 if the leader crashes after any message of a joint change, the next le
       if (id !== 1) expect(cluster.raft(id).configuration).toEqual(configuration);
     }
   }
-  // Early crashes leave the group as it was, later ones the change done.
+  // After an early crash the group is unchanged. After a later one the change is complete.
   expect([...outcomes].sort()).toEqual(['1,2,3', '3,4,5']);
 });
 

@@ -1,4 +1,4 @@
-/** Goal: majorities, single and joint, in cases to read. Method: scripts in test/data/quorum. */
+/** Goal: readable examples of simple and joint majorities. Method: scripts in test/data/quorum. */
 import { quorumNumber, quorumVote } from '../../../../src/raft/configuration.js';
 import { makeConfiguration } from '../../../support/raft/builders.js';
 import { testScripts } from '../../../support/script-file.js';

@@ -1,4 +1,4 @@
-/** Goal: E8 in the core: a replica that does not lead gets a read index from its leader, and only one that holds. */
+/** Goal: E8 in the core. A non-leader gets a read index from its leader, and that index is always valid. */
 import { expect, test } from 'vitest';
 import type { Message, Raft, RaftOptions, ReadOutcome } from '../../../../src/raft/index.js';
 import {
@@ -24,7 +24,7 @@ function makeLed(options: Partial<RaftOptions> = {}): Raft {
   return raft;
 }
 
-/** The request that leaves for the read with this context. */
+/** Returns the request that is sent for the read with this context. */
 function ask(raft: Raft, context: number): Extract<Message, { type: 'read_request' }> {
   expect(raft.readIndex(context, true)).toEqual({ kind: 'accepted' });
   const request = sent(raft).find((message) => message.type === 'read_request');
@@ -32,7 +32,7 @@ function ask(raft: Raft, context: number): Extract<Message, { type: 'read_reques
   return request;
 }
 
-test('E8 a follower asks its leader, and the answer is the read’s index', () => {
+test('E8 a follower requests the read index from its leader', () => {
   const raft = makeLed();
   const request = ask(raft, 7);
   expect(request).toMatchObject({ to: 3, term: 1 });
@@ -40,7 +40,7 @@ test('E8 a follower asks its leader, and the answer is the read’s index', () =
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 7, index: 12 }]);
 });
 
-test('E8 a learner asks and is answered as well', () => {
+test('E8 a learner can request a read index, too', () => {
   const configuration = makeConfiguration([2, 3], { learners: [1] });
   const raft = makeFollower([], [], {}, { configuration });
   raft.step(makeMessage('heartbeat', { from: 3 }));
@@ -53,7 +53,7 @@ test('E8 a learner asks and is answered as well', () => {
 test('E8 the leader answers after a round that began after the request, with its commit index', () => {
   const raft = makeLeader(IDS);
   raft.step(makeMessage('read_request', { from: 3, context: 99 }));
-  // E1 for the others' reads, too: nothing before an entry of the own term is committed.
+  // E1 also applies to other replicas' reads: no response until an entry of the leader's term is committed.
   expect(sent(raft).filter((message) => message.type !== 'append')).toEqual([]);
   acknowledge(raft, 2);
   const rounds = sent(raft).filter((message) => message.type === 'read_round');
@@ -62,7 +62,7 @@ test('E8 the leader answers after a round that began after the request, with its
   expect(sent(raft)).toMatchObject([{ type: 'read_answer', to: 3, context: 99, index: 1, ok: true }]);
 });
 
-test('E2 requests of followers count towards the leader’s limit, and are refused above it', () => {
+test('E2 followers’ requests count toward the leader’s limit, and are rejected above it', () => {
   const raft = makeLeader(IDS, [], { pendingReadsMax: 3 });
   for (let context = 0; context < 5; context++) raft.step(makeMessage('read_request', { from: 3, context }));
   const answers = sent(raft).filter((message) => message.type === 'read_answer');
@@ -76,13 +76,13 @@ test('E2 requests of followers count towards the leader’s limit, and are refus
   expect(outcomes(asker)).toEqual([{ kind: 'aborted', context: 1, leader: 3 }]);
 });
 
-test('E3 an answer comes once, and only to the attempt that asked for it', () => {
+test('E3 a response is used once, and only for the attempt that requested it', () => {
   const raft = makeLed();
   const first = ask(raft, 1);
   const answer = makeMessage('read_answer', { from: 3, context: first.context, index: 5, ok: true });
   raft.step(answer);
   expect(outcomes(raft)).toHaveLength(1);
-  // The same read again, and the old answer again: an index from before it was asked.
+  // Retry the read and replay the old response, whose index predates the retry.
   const second = ask(raft, 1);
   expect(second.context).not.toBe(first.context);
   raft.step(answer);

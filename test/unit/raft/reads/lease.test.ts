@@ -1,4 +1,7 @@
-/** Goal: E7 in the core: nobody is elected while a leader may rely on its lease, and what voids one does so at once. */
+/**
+ * Goal: E7 in the core. No replica is elected while a leader may rely on its lease, and a lease is invalidated
+ * immediately when necessary.
+ */
 import { expect, test } from 'vitest';
 import type { LeaseOptions, Raft, RaftOptions } from '../../../../src/raft/index.js';
 import {
@@ -23,7 +26,7 @@ function makeLessor(options: Partial<RaftOptions> = OPTIONS, ids = IDS): Raft {
   return raft;
 }
 
-/** A heartbeat is due: its round leaves. Returns the round's number. */
+/** Triggers the next heartbeat round and returns its number. */
 function beat(raft: Raft): number {
   for (let i = 0; i < 2; i++) raft.tick(true);
   const round = sent(raft).find((message) => message.type === 'read_round');
@@ -35,7 +38,7 @@ function promiseFrom(raft: Raft, from: number, round: number): void {
   raft.step(makeMessage('read_round_response', { from, round, promised: true }));
 }
 
-test('E7 a lease lasts from when the round was opened that a quorum answered, not from the answer', () => {
+test('E7 a lease is measured from the start of the round that a quorum acknowledged, not from the response', () => {
   const raft = makeLessor();
   raft.noteTime(100);
   const round = beat(raft);
@@ -45,7 +48,7 @@ test('E7 a lease lasts from when the round was opened that a quorum answered, no
   expect(raft.leaseUntilMs).toBe(1000);
 });
 
-test('E7 without leases there is never one: every read asks a quorum', () => {
+test('E7 with leases disabled, every read needs a quorum', () => {
   const raft = makeLessor({ checkQuorum: true });
   raft.readIndex(1);
   settle(raft);
@@ -53,7 +56,7 @@ test('E7 without leases there is never one: every read asks a quorum', () => {
   expect(raft.leaseUntilMs).toBe(0);
 });
 
-test('E7 an answer without a promise confirms reads and no lease: that voter has leases off', () => {
+test('E7 a response without a promise (the voter has leases disabled) confirms reads but grants no lease', () => {
   const raft = makeLessor();
   raft.readIndex(5);
   settle(raft);
@@ -62,7 +65,7 @@ test('E7 an answer without a promise confirms reads and no lease: that voter has
   expect(raft.leaseUntilMs).toBe(0);
 });
 
-test('E7 of five voters two promises are needed', () => {
+test('E7 a group of five voters needs two promises', () => {
   const raft = makeLeader([1, 2, 3, 4, 5], [], OPTIONS);
   for (const id of [2, 3]) acknowledge(raft, id);
   settle(raft);
@@ -73,7 +76,7 @@ test('E7 of five voters two promises are needed', () => {
   expect(raft.leaseUntilMs).toBe(900);
 });
 
-test('E7 an older round that is answered late does not shorten what a newer one gave', () => {
+test('E7 a late response to an older round does not shorten the lease from a newer round', () => {
   const raft = makeLessor();
   const first = beat(raft);
   raft.noteTime(200);
@@ -98,7 +101,7 @@ test('E7 once the transferee was told to campaign there is no lease in this term
   expect(raft.leaseUntilMs).toBe(900);
   expect(raft.transferLeader(3)).toBe(true);
   expect(raft.leaseUntilMs).toBe(0);
-  // The transfer comes to nothing; its order may still arrive.
+  // The transfer is aborted, but its timeout_now message may still arrive.
   for (let i = 0; i < 12; i++) {
     raft.step(makeMessage('heartbeat_response', { from: 2 }));
     raft.tick(true);
@@ -114,7 +117,7 @@ test('E7 a voter neither votes nor campaigns while its promise lasts', () => {
   raft.noteTime(50);
   raft.step(makeMessage('read_round', { from: 2 }));
   expect(sent(raft)).toMatchObject([{ type: 'read_round_response', promised: true }]);
-  // Its own ticks run fast: they don't count.
+  // Its ticks run fast, but they don't affect the promise.
   for (let i = 0; i < 100; i++) raft.tick(true);
   expect([raft.role, raft.term]).toEqual(['follower', 1]);
   raft.noteTime(1049);
@@ -135,13 +138,13 @@ test('E7 after a restart a replica keeps the promise that it may have given befo
   raft.noteTime(6000);
   raft.step(makeMessage('vote', { from: 3, term: 4, lastIndex: 9, lastTerm: 1 }));
   expect(sent(raft)).toMatchObject([{ type: 'vote_response', granted: true }]);
-  // One that was in no term yet has promised nothing.
+  // A replica that has never been in a term has made no promise.
   const newborn = makeFollower(IDS, [], started);
   newborn.step(makeMessage('vote', { from: 3, term: 1 }));
   expect(sent(newborn)).toMatchObject([{ type: 'vote_response', granted: true }]);
 });
 
-test('E7 E20 a campaign on the leader’s order is not held back by promises', () => {
+test('E7 E20 promises do not block a campaign that the leader requested', () => {
   const raft = makeFollower(IDS, [], OPTIONS);
   raft.step(makeMessage('read_round', { from: 2 }));
   settle(raft);
@@ -154,7 +157,7 @@ test('E7 E20 a campaign on the leader’s order is not held back by promises', (
   expect(sent(voter)).toMatchObject([{ type: 'vote_response', granted: true }]);
 });
 
-test('a sole voter leases from itself, and waits after a restart as long as it may have promised to', () => {
+test('a sole voter grants itself a lease, and after a restart waits until any earlier promise has expired', () => {
   const raft = makeFollower([1], [], OPTIONS, { hardState: { term: 3, vote: 1, commit: 0 } });
   raft.tick(true);
   expect(raft.role).toBe('follower');
@@ -167,12 +170,12 @@ test('a sole voter leases from itself, and waits after a restart as long as it m
   expect(raft.leaseUntilMs).toBe(1900);
 });
 
-test('E7 a promise also holds in a higher term that the voter learned of otherwise', () => {
+test('E7 a promise still applies after the voter learns of a higher term from another message', () => {
   const voter = makeFollower([1, 2, 3, 4, 5], [], OPTIONS);
   voter.noteTime(5000);
   voter.step(makeMessage('read_round', { from: 2, term: 1 }));
   settle(voter);
-  // A late answer to an own prevote of before raises the term; the candidate of that term comes behind it.
+  // A late response to the voter's earlier prevote raises the term. That term's vote request arrives next.
   voter.step(makeMessage('vote_response', { from: 4, term: 2, pre: true, granted: false }));
   voter.step(makeMessage('vote', { from: 3, term: 2, lastIndex: 10, lastTerm: 1 }));
   expect(sent(voter)).toMatchObject([{ type: 'vote_response', to: 3, granted: false }]);
@@ -190,7 +193,7 @@ test('E7 a voter that becomes the only one keeps its promise to the leader, whic
   cluster.run(2);
   const untilMs = leader.leaseUntilMs;
   expect(untilMs).toBeGreaterThan(5000);
-  // Its last word to replica 1 is that the change is committed; it applies the change itself much later.
+  // Its last message to replica 1 reports that the change is committed. It applies the change much later.
   const change = makeConfiguration([1], { version: 2, highestId: 2 });
   const alone = cluster.raft(1);
   alone.applyConfiguration(change);

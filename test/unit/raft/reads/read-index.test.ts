@@ -34,7 +34,7 @@ test('E1 before an entry of its own term is committed a leader opens no round an
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 1, index: 1 }]);
 });
 
-test('E2 reads that wait are bounded: past the limit they are refused, and memory stays flat', () => {
+test('E2 waiting reads are bounded: reads above the limit are rejected, and memory use stays flat', () => {
   const raft = makeLeader(IDS, [], { pendingReadsMax: 10 });
   const results = Array.from({ length: 100_000 }, (_, context) => raft.readIndex(context).kind);
   expect(results.filter((kind) => kind === 'accepted').length).toBe(10);
@@ -50,7 +50,7 @@ test('E3 a late answer to an old round does not confirm a read that came after i
   settle(raft);
   raft.step(makeMessage('read_round_response', { round: 1 }));
   expect(outcomes(raft).length).toBe(1);
-  // The same context again: a new round, and the old answer again, from both.
+  // Reusing the context starts a new round. Both followers then repeat their old response.
   raft.readIndex(7);
   settle(raft);
   for (const from of [2, 3]) raft.step(makeMessage('read_round_response', { from, round: 1 }));
@@ -59,7 +59,7 @@ test('E3 a late answer to an old round does not confirm a read that came after i
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 7, index: 1 }]);
 });
 
-test('E3 an answer of another term, or to a round that never was, confirms nothing', () => {
+test('E3 a response from another term, or to a round that was never started, confirms nothing', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   settle(raft);
@@ -121,7 +121,7 @@ test('E6 E21 a leader that learns of a higher term aborts the waiting reads, and
     { kind: 'aborted', context: 1, leader: 0 },
     { kind: 'aborted', context: 2, leader: 0 },
   ]);
-  // Late answers to the old rounds find nobody waiting.
+  // No reads are waiting when the late responses to the old rounds arrive.
   for (const from of [2, 3]) raft.step(makeMessage('read_round_response', { from, term: 4, round: 1 }));
   expect(outcomes(raft)).toEqual([]);
 });
@@ -134,7 +134,7 @@ test('E108 a peer with a higher term does not confirm a round, but answers with 
   expect(sent(raft)).toMatchObject([{ type: 'read_round_response', term: 5, round: 4 }]);
 });
 
-test('a follower refuses and says who leads', () => {
+test('a follower rejects the read and names the leader', () => {
   const raft = makeFollower();
   raft.step(makeMessage('heartbeat', { from: 3 }));
   expect(raft.readIndex(1)).toEqual({ kind: 'dropped', reason: 'not_leader', leader: 3 });
@@ -165,7 +165,7 @@ test('E9 a change of members voids open rounds: the new ones need both majoritie
     [4, 2],
     [5, 2],
   ]);
-  // What the old majority says of the old round counts no more, nor does its word alone for the new one.
+  // The old majority's responses no longer count for the old round, and aren't enough for the new one.
   for (const from of [2, 3]) raft.step(makeMessage('read_round_response', { from, round: 1 }));
   raft.step(makeMessage('read_round_response', { from: 2, round: 2 }));
   expect(outcomes(raft)).toEqual([]);
@@ -189,7 +189,7 @@ test('E9 reads at a leader that leaves the group are aborted, also those of foll
   expect(readys.flatMap((ready) => ready.messages).map(({ type }) => type)).not.toContain('read_answer');
 });
 
-test('E9 E7 a lease ends with the configuration that gave it', () => {
+test('E9 E7 a lease is invalidated when the configuration changes', () => {
   const raft = makeReadyLeader({
     checkQuorum: true,
     lease: { promiseMs: 1000, holdMs: 900, startedAtMs: 0 },

@@ -22,7 +22,7 @@ function appendsTo(to: number, messages: readonly Message[]): Append[] {
   return messages.filter((message): message is Append => message.type === 'append' && message.to === to);
 }
 
-/** Leader whose followers hold everything. */
+/** A leader whose followers have all entries. */
 function makeSettledLeader(options = {}): Raft {
   const raft = makeLeader(IDS, [], options);
   for (const id of [2, 3]) acknowledge(raft, id);
@@ -82,7 +82,7 @@ test('E30 a follower with a full window is probed again after a heartbeat', () =
   expect(appendsTo(2, sent(raft))[0]).toMatchObject({ prevIndex: 1, entries: [{ index: 2 }] });
 });
 
-test('a window that the log was compacted behind ends in a snapshot, even when it is full', () => {
+test('a follower whose next entries were compacted gets a snapshot, even when its window is full', () => {
   const raft = makeSettledLeader({ inflightMessagesMax: 1, appendBytesMax: 1 });
   propose(raft, 'a', 'b', 'c');
   settle(raft);
@@ -113,7 +113,7 @@ test('a lost link is probed before anything more is sent', () => {
   expect(appendsTo(2, sent(raft)).length).toBe(0);
 });
 
-test('E28 old and repeated answers move nothing back', () => {
+test('E28 stale and duplicate responses do not undo progress', () => {
   const raft = makeSettledLeader();
   propose(raft, 'a', 'b');
   settle(raft);
@@ -126,7 +126,7 @@ test('E28 old and repeated answers move nothing back', () => {
   expect(raft.status()).toEqual(before);
 });
 
-test('E28 an old append that ends below the commit index is acknowledged up to it, and cuts nothing', () => {
+test('E28 a stale append that ends below the commit index is acknowledged up to that index, and truncates nothing', () => {
   const raft = makeFollower(
     IDS,
     makeEntries([1, 1, 1, 1]),
@@ -146,7 +146,7 @@ test('a commit index beyond the log is impossible, and has no effect', () => {
   expect([raft.commit, raft.leader]).toEqual([0, 0]);
 });
 
-test('E31 uncommitted bytes are bounded; one entry always gets in, and commits make room', () => {
+test('E31 uncommitted bytes are bounded; one entry is always accepted, and commits free capacity', () => {
   const raft = makeSettledLeader({ uncommittedBytesMax: 100 });
   expect(raft.propose(new Uint8Array(500)).kind).toBe('appended');
   expect(raft.propose(new Uint8Array(1))).toMatchObject({ kind: 'dropped', reason: 'overloaded' });
@@ -161,7 +161,7 @@ test('E31 uncommitted bytes are bounded; one entry always gets in, and commits m
   ]);
 });
 
-test('E31 a new leader counts what it took over, so that leaders in turn do not grow the log without bound', () => {
+test('E31 a new leader counts inherited entries, so successive leaders cannot grow the log without bound', () => {
   const raft = makeFollower(IDS, [], { uncommittedBytesMax: 100 });
   raft.step(makeMessage('append', { entries: [makeEntry(1, 1, 'x'.repeat(90))] }));
   settle(raft);
@@ -172,7 +172,7 @@ test('E31 a new leader counts what it took over, so that leaders in turn do not 
   expect(raft.propose(new Uint8Array(1))).toMatchObject({ kind: 'dropped', reason: 'overloaded' });
 });
 
-test('E34 a refused proposal changes nothing', () => {
+test('E34 a rejected proposal changes nothing', () => {
   const follower = makeFollower(IDS, [], {}, { hardState: { term: 1, vote: 0, commit: 0 } });
   const leader = makeSettledLeader({ uncommittedBytesMax: 1, pendingReadsMax: 1 });
   propose(leader, 'x');
@@ -250,7 +250,7 @@ test('memory holds a bounded tail, and never drops what is not committed and dur
     cluster.settle();
   }
   expect(cluster.at(1).applied.length).toBe(101);
-  // Replica 2 holds all of it in memory, since its disk has nothing: it goes on at once.
+  // Replica 2 keeps all entries in memory because none are on its disk, so it can continue immediately.
   expect(cluster.raft(2).status().persisted).toBe(1);
   cluster.at(2).slow = false;
   cluster.persist(2);

@@ -19,7 +19,7 @@ function makeSnapshot(index: number, term: number, voters = IDS): SnapshotMeta {
   return { index, term, configuration: makeConfiguration(voters, { version: 2 }) };
 }
 
-/** A leader whose log begins behind 5, with replica 2 waiting for a snapshot. */
+/** A leader whose log starts after index 5, with replica 2 waiting for a snapshot. */
 function makeStreaming(): Raft {
   const raft = makeLeader(IDS, makeEntries([1, 1, 1, 1, 1]));
   acknowledge(raft, 3);
@@ -39,7 +39,7 @@ function stateOf(raft: Raft): unknown {
   return [state, match, next];
 }
 
-test('a snapshot that arrived whole is followed by the log, when it is acknowledged', () => {
+test('log replication resumes once a complete snapshot is acknowledged', () => {
   const raft = makeStreaming();
   raft.onSnapshotSent(2, 6, true);
   expect(stateOf(raft)).toEqual(['probe', 0, 7]);
@@ -58,7 +58,7 @@ test('an acknowledgement may come before the stream’s end is known', () => {
   expect(stateOf(raft)).toEqual(['replicate', 6, 7]);
 });
 
-test('while the receiver installs, a refused probe does not ask for another snapshot; in the end it does', () => {
+test('while the receiver installs a snapshot, a rejected probe triggers another snapshot only after a timeout', () => {
   const raft = makeStreaming();
   raft.onSnapshotSent(2, 6, true);
   const refuse = (): number[] => {
@@ -106,7 +106,7 @@ test('an installed snapshot replaces log and applied state, and is acknowledged 
   expect(raft.ready().committed).toMatchObject([{ index: 10 }]);
 });
 
-test('E52 two snapshots in quick succession, one that ends at the log’s end, and one behind the pending one', () => {
+test('E52 handles two snapshots in quick succession, one at the end of the log, and one behind the pending one', () => {
   const raft = makeFollower(IDS, makeEntries([1, 1]));
   raft.step(makeMessage('snapshot', { term: 3, snapshot: makeSnapshot(9, 2) }));
   raft.step(makeMessage('snapshot', { term: 3, snapshot: makeSnapshot(12, 3) }));
@@ -148,7 +148,7 @@ test('a snapshot from before its sender joined is accepted once the sender is kn
   expect(raft.lastIndex).toBe(9);
 });
 
-test('E53 an older snapshot is ignored; entries behind it that were acknowledged stay', () => {
+test('E53 an older snapshot is ignored, and acknowledged entries after it are kept', () => {
   const raft = makeFollower(
     IDS,
     makeEntries([1, 1, 1, 1]),
@@ -178,7 +178,7 @@ test('it does no harm if entries are reported as applied after a later snapshot 
   expect(raft.status().applied).toBe(9);
 });
 
-test('E55 a follower whose entries are compacted away catches up by snapshot and log, while writes go on', () => {
+test('E55 a follower that needs compacted entries catches up from a snapshot and the log while writes continue', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS));
   cluster.raft(1).campaign();
   cluster.settle();

@@ -1,6 +1,7 @@
 /**
- * Checkpoint files of every wrong kind, made at every boundary of their sections: refused by name, nothing finished, what
- * was built let go, and told in log and metric. What falls back on what is tested in unit/node/replicas/checkpoint-fallback.
+ * Checkpoint files with every kind of corruption, at every section boundary. Each must be rejected with an error code,
+ * release the partly built state without finishing it, and appear in the log and metrics. Fallback is tested in
+ * unit/node/replicas/checkpoint-fallback.
  */
 import { describe, expect, it } from 'vitest';
 import { lz4Compressor } from '../../../../src/adapters/disk/lz4.js';
@@ -46,7 +47,7 @@ function read(world: StorageWorld): Uint8Array {
   ) as Uint8Array;
 }
 
-/** A good file of some frames. */
+/** A valid file with several frames. */
 function makeFile(world: StorageWorld, store: CheckpointStore, meta = META): Uint8Array {
   let left = 4;
   const source = {
@@ -68,8 +69,8 @@ function load(world: StorageWorld, store: CheckpointStore) {
   return { ...seen, code: error?.code ?? 'loaded' };
 }
 
-describe('a damaged or wrong checkpoint file', () => {
-  it('E58 C3 C4 damaged at any boundary of its sections is refused with an error code, a log line and a metric', () => {
+describe('a corrupt or wrong checkpoint file', () => {
+  it('E58 C3 C4 is rejected with an error code, a log line and a metric if any section boundary is corrupt', () => {
     const { world, store } = openNode();
     const file = makeFile(world, store);
     expect(load(world, store)).toEqual({ pushed: 4, finished: 1, dropped: 0, code: 'loaded' });
@@ -93,14 +94,14 @@ describe('a damaged or wrong checkpoint file', () => {
     expect(load(world, store).code).toBe('loaded');
   });
 
-  it('C5 E66 of another shard, index or term, or missing, is refused with an error code', () => {
+  it('C5 E66 is rejected with an error code if it is missing or has another shard, index or term', () => {
     for (const meta of [
       { ...META, group: 4 },
       { ...META, index: 99 },
       { ...META, term: 5 },
     ]) {
       const { world, store } = openNode();
-      makeFile(world, store); // makes the folder
+      makeFile(world, store); // creates the directory
       const path = `${FOLDER}/checkpoints/g${meta.group}/${meta.index}-${meta.term}.ckpt`;
       const source = { next: () => null, release: () => undefined };
       world.wait((done) => store.write(meta, source, (error) => done(error, null)));
@@ -112,7 +113,7 @@ describe('a damaged or wrong checkpoint file', () => {
     expect(load(world, store).code).toBe('MISSING_CHECKPOINT');
   });
 
-  it('with valid frames but another state than the written one is refused, too', () => {
+  it('is rejected if its frames are valid but its state differs from the one that was written', () => {
     const { world, store } = openNode();
     makeFile(world, store);
     let dropped = 0;
@@ -156,7 +157,7 @@ describe('a damaged or wrong checkpoint file', () => {
     expect(load(world, careful).code).toBe('DAMAGED_CHECKPOINT');
     expect(taken).toHaveLength(1);
     expect(taken[0]).toBeLessThan(1024 * 1024);
-    // What states more than LZ4 can hold is refused before it is looked at.
+    // A block that declares more bytes than LZ4 can encode is rejected before it's decompressed.
     const small = lz4Compressor.compress(new Uint8Array(1000));
     put(world, assemble(header, [frameOf(0, small, new Uint8Array(1000), 600 * 1024 * 1024)]));
     expect(load(world, careful).code).toBe('DAMAGED_CHECKPOINT');

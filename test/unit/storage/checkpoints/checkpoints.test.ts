@@ -1,4 +1,4 @@
-/** Checkpoint files: rows C1 to C8 of docs/internals/formats.md, and the rows of EDGE-CASES that speak of them. */
+/** Checkpoint files: rows C1 to C8 of docs/internals/formats.md, and the related edge cases. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import type { Done, Files, SnapshotLoader, SnapshotSource } from '../../../../src/ports/index.js';
@@ -84,7 +84,7 @@ function receiverOf(
   ) as CheckpointReceiver;
 }
 
-/** Everything that a stream gives. */
+/** Reads a stream to its end. */
 function bytesOf(world: StorageWorld, stream: CheckpointStream): Uint8Array {
   return world.wait<Uint8Array>((done) => stream.read(0, new Uint8Array(stream.bytes), done));
 }
@@ -110,7 +110,10 @@ describe('checkpoints', () => {
     expect(world.counter('snapshots_loaded_total')).toBe(3);
   });
 
-  /** Writes chunks that cost a millisecond each, while others have the loop for `othersMs` in each turn; chunks by turn. */
+  /**
+   * Writes chunks that take a millisecond each, while other work uses `othersMs` of each turn. Returns the chunks per
+   * turn.
+   */
   function chunksByTurn(othersMs: number, garbageShare: number, chunkBytes = 1024): number[] {
     const { world } = openNode();
     let left = 200;
@@ -249,7 +252,7 @@ describe('checkpoints', () => {
     expect(world.disk.names(PLACE)).toEqual([]);
   });
 
-  it('C1 E50 killed or without power at any moment of writing: the new checkpoint is complete or absent', () => {
+  it('C1 E50 after a kill or power loss at any point of the write, the new checkpoint is complete or absent', () => {
     let present = 0;
     for (let seed = 1; seed <= 60; seed++) {
       const { world, store } = openNode(seed);
@@ -272,7 +275,7 @@ describe('checkpoints', () => {
     expect(present).toBeLessThan(60);
   });
 
-  it('C2 E68 power lost after the callback of the write: the checkpoint is complete', () => {
+  it('C2 E68 after a power loss that follows the write’s callback, the checkpoint is complete', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const { world, store } = openNode(seed);
       const pointer = write(world, store, makeMeta(), makeChunks(4));
@@ -303,7 +306,7 @@ describe('checkpoints', () => {
     expect(world.counter('snapshots_failed_total')).toBe(150);
   });
 
-  it('C4 a file that was cut short, or has bytes after its end, is damaged', () => {
+  it('C4 a file that is truncated or has trailing bytes is corrupt', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, makeMeta(), makeChunks(2));
     const stream = streamOf(world, store, pointer);
@@ -325,7 +328,7 @@ describe('checkpoints', () => {
     }
   });
 
-  it('C5 E66 a file of another group under this one’s name is refused', () => {
+  it('C5 E66 another group’s file under this group’s name is rejected', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, { ...makeMeta(), group: 9 }, makeChunks(1));
     const files = world.disk.files(world.owner);
@@ -385,7 +388,7 @@ describe('checkpoints', () => {
     expect(load(far, far.checkpoints(), received).loader.chunks).toEqual(chunks);
   });
 
-  it('C7 E54 chunks lost, repeated, reordered, damaged or too many: refused, and no file gets its final name', () => {
+  it('C7 E54 lost, repeated, reordered, corrupt or excess chunks are rejected, and no file gets its final name', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, makeMeta(), makeChunks(3));
     const stream = streamOf(world, store, pointer);
@@ -406,7 +409,7 @@ describe('checkpoints', () => {
     const flipped = whole.slice();
     flipped[700] = (flipped[700] as number) ^ 1;
     const second = receiverOf(far, farStore, 100, whole.length, stream.crc);
-    expect(second.position).toBe(0); // what is complete and wrong is not gone on with
+    expect(second.position).toBe(0); // a complete but corrupt file isn't resumed
     expect(tryChunk(second, 0, flipped)).toBeUndefined();
     expect(tryFinish(second)).toBe('BAD_TRANSFER');
 
@@ -417,7 +420,7 @@ describe('checkpoints', () => {
     const fourth = receiverOf(far, farStore, 100, whole.length, stream.crc);
     fourth.suspend();
     expect(tryChunk(fourth, 0, whole)).toBe('ABORTED');
-    expect(far.counter('snapshots_failed_total')).toBe(3); // what broke off did not fail
+    expect(far.counter('snapshots_failed_total')).toBe(3); // an interrupted transfer doesn't count as failed
     far.do((done) => farStore.prune(GROUP, [{ index: 100, term: 4, file: '100-4.ckpt' }], done));
     expect(far.disk.names(PLACE)).toEqual([]);
   });
@@ -426,7 +429,7 @@ describe('checkpoints', () => {
     const { world, store } = openNode();
     const first = receiverOf(world, store, 100, 1000, 1);
     first.write(0, new Uint8Array(10), () => undefined);
-    first.discard(); // while its write is under way
+    first.discard(); // while its write is in flight
     world.settle();
     expect(world.disk.names(PLACE)).toEqual([]);
     suspend(world, receiverOf(world, store, 101, 1000, 1));
@@ -436,7 +439,7 @@ describe('checkpoints', () => {
     expect(world.counter('snapshots_failed_total')).toBe(0);
   });
 
-  it('C8 a received file that can’t be given its name is removed, and closed once', () => {
+  it('C8 a received file that can’t be renamed is removed, and closed once', () => {
     const { world, store } = openNode();
     const stream = streamOf(world, store, write(world, store, makeMeta(102), makeChunks(5)));
     const { world: far } = openNode(2);
@@ -457,7 +460,7 @@ describe('checkpoints', () => {
       world.do((done) => store.removeAll(GROUP, done));
       expect(world.disk.names(PLACE)).toEqual([]);
     };
-    write(world, store, makeMeta(100), makeChunks(2)); // nobody saved where it is
+    write(world, store, makeMeta(100), makeChunks(2)); // its pointer was never saved
     removeAll();
     store.write(makeMeta(101), sourceOf(makeChunks(5)), () => undefined);
     removeAll();
@@ -490,7 +493,7 @@ describe('checkpoints', () => {
         far.endLife(seed % 4 === 1 ? 'power' : 'kill');
         again = far.checkpoints();
         const older = { index: 7, term: 1, file: '7-1.ckpt' };
-        far.do((done) => again.prune(GROUP, [older], done)); // as a start does
+        far.do((done) => again.prune(GROUP, [older], done)); // as at startup
       }
       const second = receiverOf(far, again, 100, whole.length, stream.crc);
       const { position } = second;
@@ -508,7 +511,7 @@ describe('checkpoints', () => {
     expect(resumed).toBeGreaterThan(15);
   });
 
-  it('C9 E54 a transfer does not continue after damaged bytes, but before them', () => {
+  it('C9 E54 a transfer resumes before corrupt bytes, not after them', () => {
     const { world, store } = openNode();
     const stream = streamOf(world, store, write(world, store, makeMeta(), makeChunks(8)));
     const whole = bytesOf(world, stream);
@@ -540,12 +543,12 @@ describe('checkpoints', () => {
     };
     suspend(far, begin(100));
     expect(far.disk.names(PLACE)).toHaveLength(1);
-    const other = begin(101); // another file: the first one's beginning goes
+    const other = begin(101); // a different file, so the first partial file is deleted
     expect(other.position).toBe(1000);
     suspend(far, other);
     expect(far.disk.names(PLACE)).toEqual([expect.stringMatching(/^part-31-101-4-/)]);
     far.do((done) => farStore.prune(GROUP, [{ index: 90, term: 4, file: '90-4.ckpt' }], done));
-    expect(far.disk.names(PLACE)).toHaveLength(1); // newer than every checkpoint: it may go on
+    expect(far.disk.names(PLACE)).toHaveLength(1); // newer than every checkpoint, so it can be resumed
     far.settle(16 * 60_000);
     farStore.dropOldPartials();
     far.settle();
@@ -553,7 +556,7 @@ describe('checkpoints', () => {
     expect(far.counter('janitor_removed_total')).toBe(2);
     suspend(far, begin(102));
     far.do((done) => farStore.prune(GROUP, [{ index: 102, term: 4, file: '102-4.ckpt' }], done));
-    expect(far.disk.names(PLACE)).toEqual([]); // a checkpoint reaches as far
+    expect(far.disk.names(PLACE)).toEqual([]); // a checkpoint now covers its index
   });
 
   it('C10 a node keeps sixteen interrupted transfers, and drops the oldest', () => {
@@ -586,7 +589,7 @@ describe('checkpoints', () => {
     first.write(0, whole.subarray(0, 3000), () => undefined);
     ask();
     ask();
-    first.suspend(); // while its write is under way
+    first.suspend(); // while its write is in flight
     far.settle();
     expect(outcomes).toEqual([expect.stringContaining('replaced by another transfer'), expect.any(Number)]);
     expect(outcomes[1]).toBeGreaterThan(1000);
@@ -598,7 +601,7 @@ describe('checkpoints', () => {
     const stream = streamOf(world, store, a as CheckpointPointer);
     const receiver = receiverOf(world, store, 90, 1000, 1);
     world.do((done) => store.prune(GROUP, [b as CheckpointPointer], done));
-    // 70 was written after the caller made up its list, the last is being received, 50 is being streamed.
+    // 70 was written after the caller built its list, the last file is being received, and 50 is being streamed.
     const part = 'part-31-90-4-1000-00000001';
     expect(world.disk.names(PLACE)).toEqual(['50-4.ckpt', '60-4.ckpt', '70-4.ckpt', part]);
     stream.release();
@@ -611,7 +614,7 @@ describe('checkpoints', () => {
     world.endLife('kill');
     const again = world.checkpoints();
     world.do((done) => again.prune(GROUP, [c as CheckpointPointer], done));
-    // A file that was being written is gone, the beginning of one that was being received may go on.
+    // The file that was being written is deleted. The partly received file is kept, so that it can be resumed.
     expect(world.disk.names(PLACE)).toEqual(['70-4.ckpt', part]);
     world.settle(16 * 60_000);
     again.dropOldPartials();
@@ -619,7 +622,7 @@ describe('checkpoints', () => {
     expect(world.disk.names(PLACE)).toEqual(['70-4.ckpt']);
   });
 
-  it('a stream that can not be opened keeps no file in use', () => {
+  it('a stream that cannot be opened keeps no file in use', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, makeMeta(), makeChunks(1));
     world.disk.corruptFile(`${PLACE}/${pointer.file}`, 20);

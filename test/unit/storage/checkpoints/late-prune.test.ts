@@ -1,6 +1,6 @@
 /**
- * A checkpoint that is just being finished must survive when older ones are deleted at the same time: its file has its
- * final name some moments before anybody is told of it.
+ * A checkpoint that is being finished must survive a concurrent prune. Its file gets its final name shortly before the
+ * caller is notified.
  */
 import { expect, test } from 'vitest';
 import type { SnapshotSource } from '../../../../src/ports/index.js';
@@ -30,7 +30,9 @@ function writeNow(world: StorageWorld, store: CheckpointStore, index: number): C
   return pointer as CheckpointPointer;
 }
 
-/** Begins something, lets so many events happen, deletes all files but the older checkpoint, and returns what is left. */
+/**
+ * Calls `begin`, runs `events` events, prunes all files except the older checkpoint, and returns the remaining files.
+ */
 function filesAfter(events: number, begin: (world: StorageWorld, store: CheckpointStore) => void): string[] {
   const world = new StorageWorld(1);
   world.open();

@@ -1,4 +1,4 @@
-/** Loads of checkpoints are counted, and timed from the call to its answer; one that fails is not. */
+/** Successful checkpoint loads are counted, and timed from the call to the callback. Failed loads aren't. */
 import { expect, test } from 'vitest';
 import type { SnapshotLoader } from '../../../../src/ports/index.js';
 import type { CheckpointPointer, CheckpointStore } from '../../../../src/storage/index.js';

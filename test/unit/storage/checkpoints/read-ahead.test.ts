@@ -7,7 +7,7 @@ import { ReadAhead } from '../../../../src/storage/checkpoints/checkpoint-reader
 
 const MIB = 1024 * 1024;
 
-/** Spoils what it is to fill at once, and fills it a moment later: `into` belongs to the file meanwhile. */
+/** Overwrites `into` with garbage immediately and fills it later, because the file owns the buffer during a read. */
 function fileOf(content: Uint8Array): OpenFile {
   const read: OpenFile['read'] = (offset, into, done) => {
     into.fill(0xee);

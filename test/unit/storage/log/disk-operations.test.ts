@@ -1,4 +1,4 @@
-/** What the log asks of the disk: how many operations, where they write, and in which order. */
+/** The log's disk operations: how many there are, where they write, and in which order. */
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { must, Prng, toHex } from '../../../../src/base/index.js';

@@ -1,4 +1,4 @@
-/** Large entries are stored in pieces: the work of a turn, crashes and damage. */
+/** Large entries are stored in pieces. Covers the work per turn, crashes and corruption. */
 import { expect, it, vi } from 'vitest';
 
 import { crc32 } from '../../../../src/adapters/hashes.js';
@@ -65,7 +65,7 @@ it('R25 after a crash at any step of its write, an entry in pieces is there whol
   expect([...lastIndexes].sort()).toEqual([2, 3]);
 });
 
-it.each(['damaged', 'missing'])('R26 a %s piece is a damaged entry, and its space is freed', (how) => {
+it.each(['damaged', 'missing'])('R26 a %s piece makes the entry corrupt, and its space is freed', (how) => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 2);
   world.drain();

@@ -1,4 +1,4 @@
-/** The log over the real LevelDB, and real files, with the damage that the simulated disk imitates. */
+/** The log on real LevelDB and real files, with the corruption that the simulated disk imitates. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -50,7 +50,7 @@ const flush = (log: LogStore): Promise<void> =>
 const close = (log: LogStore): Promise<void> =>
   new Promise((resolve, reject) => log.close((error) => (error ? reject(error) : resolve())));
 
-/** 100 batches of one entry, which lap the journal. The last one is only in the journal. */
+/** 100 batches of one entry each, which wrap around the journal. The last one is only in the journal. */
 async function makeLog(): Promise<string> {
   const folder = join(root, String(++folders));
   const log = await open(folder);
@@ -73,7 +73,7 @@ function flip(file: string, text?: string): void {
   writeFileSync(file, bytes);
 }
 
-/** The files of a LevelDB with this ending. */
+/** A LevelDB's files with this extension. */
 const filesOf = (store: string, ending: RegExp): string[] =>
   readdirSync(store)
     .filter((name) => ending.test(name))
@@ -108,7 +108,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E61 the last batch is damaged although it was acknowledged: suspect', async () => {
+  it('E61 the last batch is corrupt although it was acknowledged: suspect', async () => {
     const folder = await makeLog();
     flip(`${folder}/log/journal`, 'entry 100 ');
     const log = await open(folder);
@@ -116,7 +116,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E67 opening the directory a second time is refused with an error code', async () => {
+  it('E67 opening the directory a second time fails with an error code', async () => {
     const folder = join(root, String(++folders));
     const log = await open(folder);
     await expect(open(folder)).rejects.toMatchObject({ code: 'LOCKED' });

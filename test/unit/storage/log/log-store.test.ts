@@ -26,11 +26,11 @@ function kindsOf(world: StorageWorld, group: number): number[] {
   return [...kinds];
 }
 
-/** Longer than the watermark goes without an fsync. */
+/** Longer than the interval between the watermark's fsyncs. */
 const WATERMARK_SYNC_MS = 600;
 
 describe('log store', () => {
-  it('E41 E84 a removed replica leaves only a tombstone, which refuses its id', () => {
+  it('E41 E84 a removed replica leaves only a tombstone, which blocks its id', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 400);
     const replica = 11;
@@ -209,7 +209,7 @@ describe('log store', () => {
     expect(page?.map((entry) => entry.index)).toEqual([2]);
   });
 
-  it('answers null when the entries were truncated while they were being read', () => {
+  it('returns null if the entries were truncated while they were being read', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 5);
     log.saveCheckpoint(1, checkpoint(4));
@@ -220,7 +220,7 @@ describe('log store', () => {
     expect(value).toBeNull();
   });
 
-  it('asserts that its callers keep the rules', () => {
+  it('asserts that callers follow its contract', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 5);
     expect(() => log.append(1, [makeEntry(7)])).toThrow(/append at 7/);
@@ -277,7 +277,7 @@ describe('log store', () => {
     },
   );
 
-  it('E64 a flush that is refused counts as a write in flight until its callback ran', () => {
+  it('E64 a rejected flush counts as a write in flight until its callback has run', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.disk.failNext('store', 'EIO');
@@ -308,12 +308,12 @@ describe('log store', () => {
     world.loop.runUntil(world.loop.now() + 1_000);
     expect(flushed).toBe(false);
     expect(ticks).toBeGreaterThan(19);
-    log.append(1, [makeEntry(3)]); // collects meanwhile
+    log.append(1, [makeEntry(3)]); // collected for the next batch
     world.loop.runUntil(world.loop.now() + 25_000);
     expect(flushed).toBe(true);
   });
 
-  it('E63 on a full disk the error says so, nothing is acknowledged, and a restart continues', () => {
+  it('E63 a full disk is named in the error, nothing is acknowledged, and a restart recovers', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 3);
     world.disk.failNext('store', 'ENOSPC');
@@ -359,7 +359,7 @@ describe('log store', () => {
     world.do((done) => log.close(done));
     expect(flushed).toBe(true);
     expect(world.outcome<void>((done) => log.flush((e) => done(e))).error?.code).toBe('CLOSED');
-    expect(groupOf(world.open(), 1).lastIndex).toBe(2); // the lock is free: no new life needed
+    expect(groupOf(world.open(), 1).lastIndex).toBe(2); // the lock is free, so no new process is needed
   });
 
   it.each([true, false])('closes after a write that a flush callback began (log.sync %s)', (sync) => {
@@ -405,7 +405,7 @@ describe('log store', () => {
     expect(groupOf(world.reopen(), 1)).toMatchObject({ lastIndex: 5, suspect: null });
   });
 
-  it('without fsync says so in its metrics, and never claims durability', () => {
+  it('reports in its metrics that fsync is off, and never claims durability', () => {
     const world = new StorageWorld();
     world.sync = false;
     const log = makeNode(world, 1, 50);
@@ -417,7 +417,7 @@ describe('log store', () => {
     world.flush(log);
     world.settle(1_000);
     expect(world.disk.syncs).toBe(syncs);
-    // Who was killed lost nothing; who lost power may have.
+    // A killed process loses nothing, but a power loss may lose data.
     for (const group of world.reopen('kill').recovered.groups) expect(group.suspect).toBeNull();
     const again = world.reopen('power');
     for (const group of again.recovered.groups) expect(powerLossOf(group.suspect)).not.toBeNull();

@@ -1,4 +1,7 @@
-/** Replicas that a damaged log may have had: each group refuses one once. The list survives restarts. */
+/**
+ * Replicas that a corrupt log may have contained. One new replica per group is rejected, and the list survives
+ * restarts.
+ */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { LostReplicas, VALUE_LOST } from '../../../../src/storage/log/lost-replicas.js';
@@ -14,7 +17,7 @@ test('a log that never lost a batch knows all replicas that it ever had', () => 
   expect(lost.has(7, 1)).toBe(false);
 });
 
-test('after a loss any replica may have been here, until one of its group was refused: higher ids are new', () => {
+test('after a loss, any replica may have existed here until one in its group was rejected; higher ids are then new', () => {
   const lost = LostReplicas.afterNewLoss();
   expect([lost.has(7, 5), lost.has(0, 1)]).toEqual([true, true]);
   expect([lost.refuse(7, 5), lost.refuse(7, 5), lost.refuse(7, 4)]).toEqual([true, false, false]);
@@ -37,7 +40,7 @@ test('is encoded as in the golden file, and gives the same answers when decoded'
   expect(() => LostReplicas.from(Uint8Array.of(2))).toThrow('version 2');
 });
 
-test('a new node in the folder refuses no replica, also after a restart, and the loss stays known', () => {
+test('a new node in the directory rejects no replica, even after a restart, and the loss stays recorded', () => {
   const lost = LostReplicas.afterNewLoss();
   expect(lost.has(1, 5)).toBe(true);
   lost.clear();

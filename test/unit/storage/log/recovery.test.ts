@@ -1,4 +1,6 @@
-/** The table "Recovery outcomes" of docs/internals/formats.md: a test a row, named by it. */
+/**
+ * One test for each row of the table "Recovery outcomes" in docs/internals/formats.md. Titles start with the row's id.
+ */
 import { describe, expect, it } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import {
@@ -87,8 +89,8 @@ const isPack = (group: number, lastIndex: number) => (key: Uint8Array) =>
 const lossOf = (batch: number, durable: number): string =>
   `log batch ${batch} is missing or corrupt, but batch ${durable} was durable`;
 
-describe('what recovery concludes', () => {
-  it('R1 killed at any moment while the folder is created: the next start continues, no replica is suspect', () => {
+describe('recovery outcomes', () => {
+  it('R1 killed at any point while the directory is being created: the next start continues, no replica is suspect', () => {
     for (let seed = 1; seed <= 60; seed++) {
       const world = new StorageWorld(seed);
       world.startOpen(() => undefined);
@@ -111,7 +113,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R7 E167 a batch covered by a synced watermark is missed at the next start, however soon the process ended', () => {
+  it('R7 E167 the loss of a batch covered by a synced watermark is detected at the next start, however soon the process exited', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.do((done) => log.syncWatermark(done));
@@ -166,20 +168,20 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R6 E62 a batch in the middle of the journal is damaged: every replica of the node is suspect', () => {
+  it('R6 E62 a batch in the middle of the journal is corrupt: every replica on the node is suspect', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
     damageBatch(world, 13);
     const again = world.reopen('kill');
     expect(suspects(again)).toEqual(Array(2).fill(lossOf(13, 32)));
-    // What is behind the hole is never returned.
+    // Entries after the gap are never returned.
     expect(groupOf(again, 1).lastIndex).toBe(11);
     expect(fetchAll(world, again, 1, 1, 12)).toHaveLength(11);
     expect(world.lines.filter((line) => line.event === 'replica is suspect')).toHaveLength(2);
   });
 
-  it('R6 a later batch shows the damage even if the watermark is behind', () => {
+  it('R6 a later batch reveals the corruption even if the watermark is behind', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 5);
     world.endLife('power');
@@ -205,7 +207,7 @@ describe('what recovery concludes', () => {
     },
   );
 
-  it('R6 E42 once batches are missing, any group may have had a replica here: the first new one of each group is refused', () => {
+  it('R6 E42 once batches are missing, any group may have had a replica here, so each group’s first new replica is rejected', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
@@ -231,7 +233,7 @@ describe('what recovery concludes', () => {
     expect(suspects(again)).toEqual(Array(2).fill(lossOf(32, 32)));
   });
 
-  it('R8 E62 the damaged batch held nothing but a vote: every replica is suspect', () => {
+  it('R8 E62 the corrupt batch contained only a vote: every replica is suspect', () => {
     const world = new StorageWorld();
     const log = makeBusyNode(world, 5);
     log.saveHardState(1, { term: 2, vote: 3, commit: 5 });
@@ -245,7 +247,7 @@ describe('what recovery concludes', () => {
     expect(groupOf(again, 1).hardState.term).toBe(1);
   });
 
-  it('R9 a damaged entry: its replica is suspect, its log is cut before the pack, the others go on', () => {
+  it('R9 a corrupt entry: its replica is suspect, its log is truncated before the pack, and the others continue', () => {
     const world = new StorageWorld();
     const { generation } = makeDrainedNode(world);
     world.endLife('kill');
@@ -256,7 +258,7 @@ describe('what recovery concludes', () => {
     expect(groupOf(again, 2).lastIndex).toBe(10);
     expect(world.counter('log_corrupt_records_total')).toBe(1);
     expect(fetchAll(world, again, 1, 1, 6)).toHaveLength(5);
-    // The entries after the cut don't come back.
+    // The truncated entries don't come back.
     again.append(1, [makeEntry(6, 1)]);
     world.flush(again);
     expect(groupOf(world.reopen(), 1)).toMatchObject({
@@ -265,7 +267,7 @@ describe('what recovery concludes', () => {
     });
   });
 
-  it('R9 a damaged entry that is read while running is an error, never an entry', () => {
+  it('R9 reading a corrupt entry at runtime returns an error, never an entry', () => {
     const world = new StorageWorld();
     const { log, generation } = makeDrainedNode(world);
     world.disk.flipStoredValue(generation, isPack(1, 10));
@@ -275,7 +277,7 @@ describe('what recovery concludes', () => {
     expect(world.counter('log_corrupt_records_total')).toBe(1);
   });
 
-  describe('R31 a damaged entry that the newest checkpoint covers', () => {
+  describe('R31 a corrupt entry that the newest checkpoint covers', () => {
     function restartWithDamage(checkpointIndex: number): { world: StorageWorld; log: LogStore } {
       const world = new StorageWorld();
       const { log, generation } = makeDrainedNode(world);
@@ -311,7 +313,7 @@ describe('what recovery concludes', () => {
     });
   });
 
-  it('R10 a damaged hard state: its replica is suspect, and its term is not below its log', () => {
+  it('R10 a corrupt hard state: its replica is suspect, and its term is at least its log’s last term', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 3);
     log.append(1, [makeEntry(4, 8)]);
@@ -324,7 +326,7 @@ describe('what recovery concludes', () => {
     expect(groupOf(again, 1).hardState).toEqual({ term: 8, vote: 0, commit: 0 });
   });
 
-  it('R11 any other record of a group is damaged: that replica is suspect, no other', () => {
+  it('R11 any other record of a group is corrupt: only that replica is suspect', () => {
     const rows: [number, string][] = [
       [RecordKind.replica, 'the replica id record is missing or corrupt'],
       [RecordKind.configuration, 'the configuration is missing or corrupt'],
@@ -342,7 +344,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R11 a replica whose id is damaged is suspect, and is not taken for the removed one before it', () => {
+  it('R11 a replica with a corrupt id is suspect, and is not mistaken for its removed predecessor', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 3);
     log.removeGroup(1);
@@ -401,13 +403,13 @@ describe('what recovery concludes', () => {
     const again = world.reopen('kill');
     expect(suspects(again)).toEqual([expect.stringContaining('is implausibly far ahead'), null]);
     expect(groupOf(again, 1).hardState).toEqual({ term: 1, vote: 0, commit: 9 });
-    // What it learns later is no reason to trust it again.
+    // Later updates don't make the replica trusted again.
     again.saveHardState(1, { term: 2, vote: 0, commit: 9 });
     world.flush(again);
     expect(suspects(world.reopen('kill'))[0]).toContain('is implausibly far ahead');
   });
 
-  it('R14 E58 no checkpoint reaches the truncation point: suspect; with one damaged pointer of two it is not', () => {
+  it('R14 E58 no checkpoint reaches the truncation point: suspect, but not if only one of two pointers is corrupt', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 9);
     log.saveCheckpoint(1, { index: 4, term: 1, file: '4-1.ckpt' });
@@ -441,7 +443,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R16 the watermark is missing or both slots are damaged: every replica is suspect', () => {
+  it('R16 the watermark is missing or both slots are corrupt: every replica is suspect', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 5);
     world.settle();
@@ -458,7 +460,7 @@ describe('what recovery concludes', () => {
     expect(suspects(other.open())).toEqual(Array(2).fill('the watermark file is corrupt'));
   });
 
-  it('R16 the journal is missing or its header is damaged: every replica is suspect, wherever the opening is killed', () => {
+  it('R16 the journal is missing or its header is corrupt: every replica is suspect, wherever the opening is killed', () => {
     for (let events = 0; events < 40; events++) {
       const world = new StorageWorld(events);
       makeNode(world);
@@ -476,7 +478,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R17 the log was removed or replaced, the watermark is there: refused, never started empty', () => {
+  it('R17 the log was removed or replaced but the watermark exists: rejected, never started empty', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 5);
     world.settle();
@@ -485,7 +487,7 @@ describe('what recovery concludes', () => {
     expect(world.openOutcome().error?.code).toBe('LOG_MISSING');
   });
 
-  it('R18 a newer format is refused by name and nothing is touched', () => {
+  it('R18 a newer format is rejected with an error code, and nothing is written', () => {
     const world = new StorageWorld();
     makeNode(world, 1, 1);
     world.endLife('kill');
@@ -526,7 +528,7 @@ describe('what recovery concludes', () => {
     expect(groupOf(last, 2).suspect).not.toBeNull();
   });
 
-  it('R20 a damaged record of the node itself: refused by name', () => {
+  it('R20 a corrupt node record is rejected with an error code', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     log.putNodeValue('identity', Uint8Array.of(7));
@@ -556,7 +558,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R21 the drain mark is damaged: every replica is suspect, and stale batches bring back no old value', () => {
+  it('R21 the drain mark is corrupt: every replica is suspect, and stale batches restore no old value', () => {
     const world = new StorageWorld();
     let log = makeBusyNode(world, 5);
     log.putNodeValue('fence', Uint8Array.of(1));
@@ -574,7 +576,7 @@ describe('what recovery concludes', () => {
     expect(again.recovered.values.get('fence')).toEqual(Uint8Array.of(2));
   });
 
-  it('R22 a removed replica never comes back, even if a batch before its removal is damaged', () => {
+  it('R22 a removed replica never comes back, even if a batch before its removal is corrupt', () => {
     const world = new StorageWorld();
     const log = makeBusyNode(world, 3);
     log.removeGroup(1);
@@ -586,7 +588,7 @@ describe('what recovery concludes', () => {
     expect(() => again.createGroup(1, 11, CONFIGURATION)).toThrow(/cannot be recreated/);
   });
 
-  it('R23 E62 a record under a damaged key may have been any replica’s, so every replica is suspect, once', () => {
+  it('R23 E62 a record with a corrupt key could belong to any replica, so every replica is suspect, once', () => {
     for (const byte of [3, 4, 12]) {
       const world = new StorageWorld();
       makeNode(world, 3, 3);
@@ -610,7 +612,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R24 E62 a damaged tombstone, or a record with an unreadable key: refused by name', () => {
+  it('R24 E62 a corrupt tombstone, or a record with an unreadable key, is rejected with an error code', () => {
     const damage: ((batch: StoreBatch) => void)[] = [
       (batch) => {
         const writer = new RecordWriter(crc32);
@@ -708,7 +710,7 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('E66 entries of one group under the key of another are damage, never that group’s log', () => {
+  it('E66 one group’s entries under another group’s key count as corruption, never as that group’s log', () => {
     const world = new StorageWorld();
     const { generation } = makeDrainedNode(world);
     const [first, second] = world.disk.storeRecords(generation) as [StoreRecord, StoreRecord];
