@@ -57,7 +57,7 @@ it('a seed gives the same streams, in whatever order Redis lists its commands', 
   expect(sample('get a', 'del a', 'incr a')).toEqual(sample('incr a', 'get a', 'del a'));
 });
 
-it('GT never compares two equal times to live', () => {
+it('GT never compares two equal TTLs', () => {
   for (const commands of sample('pexpire a 1000000 GT')) {
     const times = commands.filter((words) => /^pexpire a 1\d{6} GT$/.test(words.join(' '))).map(String);
     expect(new Set(times).size).toBe(times.length);

@@ -1,4 +1,4 @@
-/** The audit trail on a real disk: it is bounded, and tells what it has lost. */
+/** The audit trail on a real disk is bounded, and reports what it has dropped. */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -40,7 +40,7 @@ function openTrail(fileBytesMax: number) {
   return { data, folder, metrics, trail, record, lines };
 }
 
-it('full files are rotated, and a flood does not push administrative acts out', async () => {
+it('full files are rotated, and a flood does not push out administrative actions', async () => {
   const { folder, trail, record } = openTrail(4096);
   trail.record('admin', EVENT, 'ok');
   for (let i = 0; i < 20; i++) await record(10);

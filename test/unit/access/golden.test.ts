@@ -37,7 +37,7 @@ const TABLE = { users: [USER], roles: [{ name: 'news', rules: ['+subscribe', '&n
 const COMMAND = encodeStoreUsers({ version: 0, table: USER_TABLE.encode(TABLE) });
 const BEFORE = { ...EMPTY_META, clusterId: 'c', clusterVersion: 7 };
 
-it('the bytes are what this program writes', async () => {
+it('this build writes the pinned bytes', async () => {
   const digest = passwordHasher.sha256(encodeUtf8('secret'));
   const written = {
     'store users command': toHex(COMMAND),
@@ -54,6 +54,6 @@ it('the bytes are readable', () => {
   expect(users && USER_TABLE.decode(users.table)).toEqual(TABLE);
 });
 
-it('a table is not stored over one that it has not seen', () => {
+it('a user table does not overwrite a version that it has not seen', () => {
   expect(applyMetaCommand(applyMetaCommand(BEFORE, COMMAND).state, COMMAND).code).toBe('STALE_MAP');
 });

@@ -1,4 +1,4 @@
-/** Rights, quotas and the audit trail hold for single calls, batches and streams of gRPC alike. */
+/** Permissions, quotas and the audit trail apply equally to gRPC unary calls, batches and streams. */
 import { expect, it } from 'vitest';
 
 import { OPEN_DEFAULT_USER, type User } from '../../../src/access/user-table.js';
@@ -50,7 +50,7 @@ it.each(Object.entries(WAYS))('%s: each operation is checked, counted and record
 });
 
 it.each(Object.entries(WAYS))(
-  'Q3 %s: the audit trail and the log have one id for a refused operation',
+  'Q3 %s: the audit trail and the log use the same id for a rejected operation',
   (_name, run) => {
     const harness = new GrpcHarness();
     harness.access.setTable({

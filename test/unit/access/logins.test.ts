@@ -1,4 +1,4 @@
-/** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
+/** Logins on any listener: tokens, certificates, passwordless users, and the cost of guessing passwords. */
 import { expect, it } from 'vitest';
 
 import { changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../src/access/index.js';
@@ -55,7 +55,7 @@ class Logins {
     }
   }
 
-  /** `result` becomes the user, the code of the refusal, or why the login has ended. */
+  /** `result` becomes the user, the rejection's code, or the reason that the login ended. */
   attempt(host: string, user: string, secret: string): { result: string } {
     const attempt = { result: 'waits' };
     const onLoginEnded = (why: string): void => void (attempt.result = why);
@@ -72,7 +72,7 @@ class Logins {
   }
 }
 
-it('a user without a password is for this machine alone, and a certificate logs in by its subject', () => {
+it('a passwordless user can log in only from this machine, and a certificate logs in by its subject', () => {
   const logins = new Logins();
   for (const host of ['127.0.0.1', '[::1]', '[::ffff:127.0.0.1]'])
     expect(logins.unasked(host)).toBe('default');
@@ -111,7 +111,7 @@ it('a token logs its own user in until it expires or is revoked, also on open co
   expect(attempts[0]?.result).toContain('token one, which has expired');
 });
 
-it('a thousand connections with one password cost one scrypt, also at an address where others fail', () => {
+it('a thousand connections with one password cost one scrypt, even from an address where others fail', () => {
   const logins = new Logins();
   for (let i = 0; i < 5; i++) logins.attempt('a', 'eve', `guess ${i}`);
   logins.run(5000);
@@ -122,7 +122,7 @@ it('a thousand connections with one password cost one scrypt, also at an address
   expect(logins.passwords.scryptCount).toBe(1);
 });
 
-it('a thousand failed logins a second from one address are delayed, cost little, and hold up nobody else', () => {
+it('a thousand failed logins per second from one address are delayed, cost little, and block no other client', () => {
   const logins = new Logins();
   logins.attempt('other', 'bob', 'bob-pw');
   const guesses = [];
@@ -136,7 +136,7 @@ it('a thousand failed logins a second from one address are delayed, cost little,
   const first = logins.attempt('other', 'ann', 'ann-pw');
   logins.run(2 * SCRYPT_MS);
   expect(first.result).toBe('ann');
-  // A quick answer to the right password would tell that all others were wrong.
+  // A quick reply to the correct password would reveal that all the others were wrong.
   expect(logins.attempt('guesser', 'ann', 'ann-pw').result).toBe('waits');
   logins.run(10_000);
   expect(new Set(guesses.map(({ result }) => result))).toEqual(
@@ -153,7 +153,7 @@ it('a user who is removed while the password is checked does not get in', () => 
   expect(attempt.result).toBe('UNAUTHENTICATED');
 });
 
-it('the header authorization is read as clients write it', () => {
+it('the authorization header is parsed in the forms that clients send', () => {
   for (const password of ['a', 'ab', 'a:b', 'größer als ÿÿÿ???']) {
     expect(credentialsOf(authorizationOf({ user: 'ann', password }))).toEqual({
       user: 'ann',
@@ -165,7 +165,7 @@ it('the header authorization is read as clients write it', () => {
     expect(credentialsOf(header)).toBeNull();
 });
 
-it('a gRPC connection lacks a login until its password was right, and after its user is gone, unless it needs none', () => {
+it('a gRPC connection that needs a login has none before a correct password, or after its user is deleted', () => {
   const logins = new Logins();
   const calls = new CallLogins({
     access: logins.access,
@@ -199,7 +199,7 @@ class SharedConnection extends Logins {
     control: (_method, _request, reply) => reply(null, null),
   });
 
-  /** Each `spelling` of the header is a login of its own. */
+  /** Each `spelling` of the header is a separate login. */
   call(user: string, spelling = 1): CallHandlers & { guard: OperationGuard } {
     const header = authorizationOf({ user, password: `${user}-pw` }).replace(' ', ' '.repeat(spelling));
     const results: CallHandlers[] = [];

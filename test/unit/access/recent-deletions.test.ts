@@ -1,4 +1,4 @@
-/** A node remembers who asked it to delete: which requests count at both front ends, and how long. */
+/** A node remembers who requested deletions: which requests count in both APIs, and for how long. */
 import { expect, it } from 'vitest';
 
 import { ACTS, type AccessControl, type Login } from '../../../src/access/index.js';
@@ -47,7 +47,7 @@ it.each([
   expect(commandsFor(server.access, 'a')).toEqual(expected.map((command) => `resp ${command}`));
 });
 
-it('a delete by gRPC counts, unless it is refused', () => {
+it('a gRPC delete counts, unless it is rejected', () => {
   const harness = new GrpcHarness();
   harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+@all', '~own'] }], roles: [] });
   for (const key of ['own', 'other'])
@@ -55,6 +55,6 @@ it('a delete by gRPC counts, unless it is refused', () => {
   expect(['own', 'other'].map((key) => commandsFor(harness.access, key))).toEqual([['grpc del'], []]);
 });
 
-it('asking for them needs a right of its own', () => {
+it('listing them needs its own permission', () => {
   expect(rightFor('traceKey', { key: utf8('a'), shard: 1 })?.act).toBe(ACTS.traceKey);
 });

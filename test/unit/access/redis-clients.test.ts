@@ -1,4 +1,4 @@
-/** Users as Redis clients meet them: logins, rights, quotas, the ACL commands and the audit trail. */
+/** Users as Redis clients see them: logins, permissions, quotas, the ACL commands and the audit trail. */
 import { describe, expect, it } from 'vitest';
 
 import { ACTS, DATA_COMMANDS } from '../../../src/access/index.js';
@@ -30,7 +30,7 @@ class Server extends RespHarness {
 }
 
 describe('logins', () => {
-  it('commands behind a login wait for it, and one that fails keeps the user', () => {
+  it('commands after a login wait for it, and a failed login keeps the current user', () => {
     const server = new Server();
     server.say(server.admin, 'ACL SETUSER app on >secret role=writer');
     const client = server.connect();
@@ -57,7 +57,7 @@ describe('logins', () => {
     expect(server.say(server.admin, 'CLIENT KILL USER app')).toBe(':1\r\n');
   });
 
-  it('no command runs behind a first login that fails', () => {
+  it('no command runs after a failed first login', () => {
     const server = new Server();
     server.say(server.admin, 'ACL SETUSER app on >secret role=writer', 'CONFIG SET requirepass other');
     const client = server.connect();
@@ -67,7 +67,7 @@ describe('logins', () => {
     expect(server.say(client, 'RESET', 'ACL WHOAMI')).toBe(`+RESET\r\n${NOAUTH}`);
   });
 
-  it('a client that does not log in can make the node hold little, and not for long', () => {
+  it('a client that does not log in can hold little memory, and not for long', () => {
     const server = new Server();
     expect(server.say(server.admin, 'CONFIG SET requirepass secret')).toBe(OK);
     const [large, idle, known] = [server.connect(), server.connect(), server.connect()];
@@ -93,7 +93,7 @@ describe('logins', () => {
     },
   );
 
-  it("a user is taken over from Redis by its password's SHA-256", () => {
+  it("a user is migrated from Redis by its password's SHA-256", () => {
     const server = new Server();
     server.say(server.admin, `ACL SETUSER old on #${passwordHasher.sha256(Buffer.from('pass'))}`);
     expect(server.say(server.connect(), 'AUTH old pass')).toBe(OK);
@@ -137,7 +137,7 @@ describe('rights', () => {
     for (const command of denied.split(',')) expect(server.say(client, command), command).toBe(NO_KEY);
   });
 
-  it('acts of gRPC have the categories of their Redis commands', () => {
+  it('gRPC operations have the categories of their Redis commands', () => {
     for (const { name, categories } of Object.values(ACTS)) {
       if (!name.startsWith('quorate|')) expect(categories, name).toEqual(commandNamed(name).categories);
     }
@@ -161,7 +161,7 @@ describe('rights', () => {
     expect(server.say(client, 'SET b 1', 'SET a 1', 'GET b')).toBe(OK + NO_KEY + NO_KEY);
   });
 
-  it('a script has the rights of its user, also in a transaction', () => {
+  it("a script has its user's permissions, including in a transaction", () => {
     const server = new Server();
     const client = server.app(`${DATA} -del ~{a}own &own`);
     const script = (call: string): string => `EVAL return(redis.call(${call})) 1 {a}own`;
@@ -178,21 +178,21 @@ describe('rights', () => {
     ['-watch', ['WATCH a', 'MULTI', 'SET a 1', 'EXEC']],
     ['-select', ['SELECT 1', 'SET a 1']],
     ['-get', ['MULTI', 'SET a 1', 'GET a', 'EXEC']],
-  ])('with %s nothing runs that relied on the refused command', (rule, commands) => {
+  ])('with %s nothing runs that relied on the rejected command', (rule, commands) => {
     const server = new Server();
     expect(server.say(server.app(`+@all ~* ${rule}`), ...commands)).toContain('-NOPERM');
     expect(server.say(server.admin, 'EXISTS a')).toBe(':0\r\n');
   });
 
   it.each(['AUTH default any', 'HELLO 2 AUTH default any'])(
-    'a transaction has one user: %s is refused',
+    'a transaction has one user: %s is rejected',
     (login) => {
       const server = new Server();
       expect(server.say(server.admin, 'MULTI', login, 'PSUBSCRIBE *', 'EXEC')).toContain('-EXECABORT');
     },
   );
 
-  it('other rights end queued commands and forbidden subscriptions', () => {
+  it('changed permissions cancel queued commands and forbidden subscriptions', () => {
     const server = new Server();
     const [queuing, kept, lost] = [server.app('+@all ~* &a &b'), server.app('on'), server.app('on')];
     server.say(queuing, 'MULTI', 'SET a 1');
@@ -221,7 +221,7 @@ describe('rights', () => {
 });
 
 describe('quotas', () => {
-  it('requests beyond the rate are refused and not applied, for this user alone', () => {
+  it('requests beyond the rate are rejected and not applied, for this user alone', () => {
     const server = new Server();
     const client = server.app('role=writer requests=10');
     const refusals = server
@@ -241,7 +241,7 @@ describe('quotas', () => {
     expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
   });
 
-  it('a client pays for its replies although it has logged out before they come', () => {
+  it('a client is charged for its replies even if it logs out before they arrive', () => {
     const server = new Server();
     const client = server.app('role=reader bytes=1000');
     server.say(server.admin, `SET a ${'x'.repeat(4000)}`);
@@ -268,7 +268,7 @@ describe('quotas', () => {
 });
 
 describe('ACL', () => {
-  it('shows users, refusals and what would be refused', () => {
+  it('shows users, rejections and what would be rejected', () => {
     const server = new Server();
     server.say(server.app('+@read -keys %r~a:* &c requests=5'), 'GET b', 'GET b');
     const ask = (command: string): string => server.say(server.admin, command);
@@ -298,14 +298,14 @@ describe('ACL', () => {
       'default off',
       'this would leave no user who can log in and manage users; first add a user with the admin role',
     ],
-  ])('SETUSER %s is refused, and changes nothing', (words, error) => {
+  ])('SETUSER %s is rejected, and changes nothing', (words, error) => {
     const server = new Server();
     expect(server.say(server.admin, `ACL SETUSER ${words}`)).toContain(error);
     expect(server.access.table.users).toEqual([]);
   });
 });
 
-it('the audit trail has acts, refusals and chosen commands with their results; no value and no password shows anywhere', () => {
+it('the audit trail records actions, rejections and selected commands with their results, but no values or passwords', () => {
   const server = new Server();
   const monitor = server.connect();
   server.say(monitor, 'CONFIG SET slowlog-log-slower-than 0', 'MONITOR');
@@ -346,7 +346,7 @@ it('the audit trail has acts, refusals and chosen commands with their results; n
   expect(JSON.stringify([admin, access, server.access.table])).not.toMatch(/secret|value/);
 });
 
-it('neither padding nor a flood of refusals hides anything from the audit trail', () => {
+it('neither padding nor a flood of rejections hides anything from the audit trail', () => {
   const server = new Server();
   const client = server.app(`${'on '.repeat(1000)}role=monitor`);
   server.say(server.admin, 'ACL SETUSER app secret');

@@ -11,7 +11,7 @@ import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 
 const CONNECTIONS_MAX = 8;
-/** More than the buffers of a connection take. */
+/** More than a connection's buffers can hold. */
 const LARGE = new Uint8Array(32 * 1024 * 1024);
 const closers: CloseListener[] = [];
 /** What the handler has done in this test. */
@@ -116,7 +116,7 @@ describe('the HTTP page', () => {
     expect(receivedBytes).toBeLessThan(LARGE.length);
   });
 
-  it('E150 has room for a new connection when all are taken: the oldest silent one goes', async () => {
+  it('E150 closes the oldest idle connection to admit a new one at the limit', async () => {
     const { bound } = await listen();
     const closed: number[] = [];
     const silent = Array.from({ length: CONNECTIONS_MAX }, () => connect(parseAddress(bound)));
@@ -187,7 +187,7 @@ describe('the HTTP page', () => {
     expect(body).toEqual(Uint8Array.of(1, 2, 3));
   });
 
-  it.each(['/never', '/piece'])('closes a connection whose body does not come, at %s', async (path) => {
+  it.each(['/never', '/piece'])('closes a connection whose body never arrives, at %s', async (path) => {
     const client = connect(parseAddress((await listen(undefined, 10)).bound)).on('error', () => undefined);
     client.write(`PUT ${path} HTTP/1.1\r\nHost: x\r\nContent-Length: 5000\r\n\r\nsome`);
     await new Promise((resolve) => client.resume().on('close', resolve));
@@ -202,7 +202,7 @@ describe('the HTTP page', () => {
     expect((await client.toArray()).join('')).toMatch(/409.*enough.*you asked \/b/s);
   });
 
-  it('says which address is in use', async () => {
+  it('reports which address is in use', async () => {
     const { bound } = await listen();
     const { error } = await listen(bound);
     expect(error?.code).toBe('EADDRINUSE');

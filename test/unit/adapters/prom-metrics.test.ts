@@ -27,7 +27,7 @@ describe('the page for scrapers', () => {
     expect(text).toMatch(/quorate_wait_seconds_sum 8\.15\d*\nquorate_wait_seconds_count 4\n/);
   });
 
-  it('shows what was registered after the renderer was made, and reads anew each time', async () => {
+  it('shows metrics registered after the renderer was created, and rereads them each time', async () => {
     const metrics = new MetricsRegistry();
     const renderer = createPromRenderer(metrics);
     const counter = metrics.counter('late_total', 'Late.');
@@ -53,7 +53,7 @@ describe('the page for scrapers', () => {
     expect(lines).toEqual(['quorate_a 0', 'quorate_b 1', 'quorate_c 2']);
   });
 
-  it('shows the process', async () => {
+  it('shows process metrics', async () => {
     const metrics = new MetricsRegistry();
     const stop = registerProcessMetrics(metrics, '9.9.9');
     const text = await render(metrics);

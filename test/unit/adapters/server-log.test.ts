@@ -1,4 +1,4 @@
-/** A server's log: components, levels that end, hidden keys, lines for people, and the lines and traces of requests. */
+/** A server's log: components, expiring levels, hidden keys, human-readable lines, and request logs and traces. */
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -66,7 +66,7 @@ class Log {
 }
 
 describe('the log', () => {
-  it('Q1 has a level for one component, until that ends', () => {
+  it('Q1 has a per-component level until it expires', () => {
     const log = new Log({ format: 'auto' });
     const raft = log.logger.child({ component: 'raft' }).child({ group: 1 });
     log.logger.setLevel('raft', 'debug', 1000);
@@ -86,7 +86,7 @@ describe('the log', () => {
     [{}, '(hidden)'],
     [{ keys: 'prefix' }, 'user:(hidden)'],
     [{ keys: 'show' }, 'user:1:cart'],
-  ] as const)('Q2 with %o shows of a key %s, also in the recent lines', (options, key) => {
+  ] as const)('Q2 with %o shows a key as %s, including in the recent lines', (options, key) => {
     const log = new Log(options);
     log.logger.info('something', { key: encodeUtf8('user:1:cart') });
     expect(log.lines()).toMatchObject([{ key }]);
@@ -100,7 +100,7 @@ describe('the log', () => {
     expect(logger.recentLines().at(-1)).toContain('line 999');
   });
 
-  it('for people has one line, whatever the fields hold, and colours only on a terminal', () => {
+  it('in human-readable format uses one line for any fields, and colors only on a terminal', () => {
     const log = new Log({ format: 'text' });
     log.logger.warn('refused', { user: 'a\n\x1b[2J\x9b', count: 2 });
     expect(log.text()).toMatch(/^\S+Z WARN {2}node +refused user="a\\n\\u001b\[2J\\u009b" count=2\n$/);
@@ -109,11 +109,11 @@ describe('the log', () => {
 });
 
 describe('a request', () => {
-  it('is not followed while nobody looks', () => {
+  it('is not traced while nobody is watching', () => {
     expect(new Log().request('10.0.0.1:5', `00-${TRACE_ID}-${'b'.repeat(16)}-01`)).toBe(false);
   });
 
-  it("Q3 has a line with its client's id, or with a new one, and the lines of a second are limited", () => {
+  it("Q3 is logged with its client's id or a new one, and lines per second are limited", () => {
     const log = new Log();
     log.logger.setLevel('request', 'debug', 1000);
     log.request('10.0.0.1:5', `00-${TRACE_ID}-${'b'.repeat(16)}-00`);
@@ -128,7 +128,7 @@ describe('a request', () => {
     expect(new Set(lines.map((line) => line['correlationId'])).size).toBe(10);
   });
 
-  it('Q4 of a traced client is kept for the administrator alone, within bounds, until nobody asks any more', () => {
+  it('Q4 from a traced client is kept only for the administrator, within limits, until polling stops', () => {
     const log = new Log();
     log.requests.traceClient('10.0.0.1');
     expect(log.request('10.0.0.11:5')).toBe(false);

@@ -1,4 +1,4 @@
-/** Clock, timers, entropy and the reasons why a process ends. */
+/** The clock, timers, entropy and process exit reasons. */
 import { describe, expect, it, vi } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
@@ -7,7 +7,7 @@ import { createFatal, fatalReasonOf } from '../../../src/adapters/process/proces
 import { QuorateError } from '../../../src/base/index.js';
 
 describe('entropy', () => {
-  it('is uniform below a limit, and refuses limits that make no sense', () => {
+  it('is uniform below a limit, and rejects invalid limits', () => {
     const entropy = createSystemEntropy();
     const counts = [0, 0, 0];
     for (let i = 0; i < 3000; i++) {
@@ -19,7 +19,7 @@ describe('entropy', () => {
     expect(() => entropy.below(2 ** 32 + 1)).toThrow(/limit/);
   });
 
-  it('gives bytes of its own each time', () => {
+  it('returns new bytes each time', () => {
     const entropy = createSystemEntropy();
     expect(entropy.bytes(16)).toHaveLength(16);
     expect(entropy.bytes(16)).not.toEqual(entropy.bytes(16));
@@ -50,7 +50,7 @@ describe('crc32', () => {
 });
 
 describe('timers', () => {
-  it('run once, never inside the call, and not when cancelled', async () => {
+  it('run once, never inside the call, and not when canceled', async () => {
     const ran: string[] = [];
     await new Promise<void>((resolve) => {
       const cancel = systemTimers.after(0, () => ran.push('cancelled'));
@@ -65,7 +65,7 @@ describe('timers', () => {
     expect(ran.sort()).toEqual(['after', 'soon']);
   });
 
-  it('keep to the monotonic clock', async () => {
+  it('follow the monotonic clock', async () => {
     const startMs = systemClock.monoMs();
     await new Promise<void>((resolve) => void systemTimers.after(10, resolve));
     expect(systemClock.monoMs() - startMs).toBeGreaterThanOrEqual(9);
@@ -103,7 +103,7 @@ describe('afterEvent', () => {
   });
 });
 
-it('a fatal end is logged with what to do next, and has the exit code of its reason', () => {
+it("a fatal error is logged with the next step, and exits with its reason's code", () => {
   const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
   const error = vi.fn();
   createFatal({ debug: vi.fn(), info: vi.fn(), warn: vi.fn(), error, child: vi.fn() })(
@@ -119,7 +119,7 @@ it('a fatal end is logged with what to do next, and has the exit code of its rea
   );
 });
 
-describe('the reason of a failed start', () => {
+describe('the reason for a failed start', () => {
   const coded = (code: string, extra = {}): Error => Object.assign(new Error(code), { code, ...extra });
   it('is found by code, through causes', () => {
     expect(fatalReasonOf(coded('EADDRINUSE'))).toBe('port_in_use');

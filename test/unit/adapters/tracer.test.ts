@@ -1,4 +1,4 @@
-/** Which requests are sampled, the limits for their spans, and their way to a collector. */
+/** Which requests are sampled, the limits on their spans, and the export to a collector. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -47,7 +47,7 @@ function setUp(options: Partial<TracerOptions> = {}) {
       exportSpans: (spans, _node, done) => exports.push({ spans, done }),
     },
   );
-  /** Returns how many of so many requests were traced. */
+  /** Sends `count` requests, and returns how many were traced. */
   const send = (count: number, traceParent = ''): number =>
     Array.from({ length: count }, () => tracer.beginRequest('grpc', 'Get', traceParent))
       .filter((span) => span !== null)
@@ -79,7 +79,7 @@ describe('sampling', () => {
     SAMPLED.replace('00', 'ff'),
     SAMPLED.replace(TRACE_ID, '0'.repeat(32)),
     SAMPLED.replace(SPAN_ID, '0'.repeat(16)),
-  ])('takes %s for no context', (text) => {
+  ])('treats %s as no context', (text) => {
     expect(setUp({ sampleRatio: 0 }).send(1, text)).toBe(0);
     const { tracer } = setUp({ sampleRatio: 1 });
     expect(tracer.beginForwarded(text, {})).toBeNull();
@@ -88,7 +88,7 @@ describe('sampling', () => {
     );
   });
 
-  it('O2 keeps to the rate, whatever clients ask for', () => {
+  it('O2 stays within the rate limit, whatever clients request', () => {
     const { time, send, counted } = setUp({ requestsPerSecondMax: 100 });
     expect(send(1000, SAMPLED)).toBe(100);
     time.advance(250);
@@ -107,7 +107,7 @@ describe('the export', () => {
     expect(counted('trace_spans_total')).toEqual([WAITING_SPANS_MAX, 10_000 - WAITING_SPANS_MAX]);
   });
 
-  it('drops what the collector refuses, waits before the next attempt, and warns once a minute', () => {
+  it('drops what the collector rejects, waits before the next attempt, and warns once a minute', () => {
     const { time, send, exports, warnings, counted } = setUp();
     send(1000, SAMPLED);
     for (let i = 0; i < 3; i++) {
@@ -147,7 +147,7 @@ describe('OTLP', () => {
       createOtlpExporter({ endpoint, headersFile }, systemClock)([span], { 'quorate.node': 2 }, resolve),
     );
 
-  it('sends spans with the headers of the file, and says why that fails', async () => {
+  it('sends spans with the headers from the file, and reports why an export fails', async () => {
     const receiver = new OtlpReceiver();
     const url = await receiver.listen();
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-otlp-'));
@@ -208,7 +208,7 @@ describe('OTLP', () => {
   });
 
   it.each(['collector:4318', 'grpc://collector:4317', 'http://user:secret@collector', 'http://a b'])(
-    'refuses the endpoint %s',
+    'rejects the endpoint %s',
     (endpoint) => {
       const read = loadSettings({
         flags: new Map([['tracing.endpoint', endpoint]]),

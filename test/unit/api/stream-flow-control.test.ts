@@ -1,4 +1,4 @@
-/** Goal: when reading stops and goes on, and which clients are too slow. Method: a stream by hand, at each limit and beside it. */
+/** When reading pauses and resumes, and which clients count as too slow. Drives a stream manually around each limit. */
 import { describe, expect, it } from 'vitest';
 import {
   PENDING_BYTES_MAX,
@@ -36,7 +36,7 @@ describe('reading from a client', () => {
   it.each([
     ['commands', PENDING_COMMANDS_MAX, 0],
     ['their bytes', 0, PENDING_BYTES_MAX],
-  ])('stops at the limit of %s, and goes on at half of it', (_name, count, bytes) => {
+  ])('pauses at the limit of %s and resumes at half of it', (_name, count, bytes) => {
     const { flow } = new Client();
     const less = (n: number): number => Math.max(0, n - 1);
     expect(flow.mustPause(less(count), less(bytes), 0)).toBe(false);
@@ -45,7 +45,7 @@ describe('reading from a client', () => {
     expect(flow.mayResume(count / 2, bytes / 2, 0)).toBe(true);
   });
 
-  it('stops while the gateway has no room', () => {
+  it('pauses while the gateway is at capacity', () => {
     const { flow, gateway } = new Client();
     gateway.hasRoom = false;
     expect([flow.mustPause(0, 0, 0), flow.mayResume(0, 0, 0)]).toEqual([true, false]);
@@ -62,7 +62,7 @@ describe('reading from a client', () => {
     expect([flow.isFull, flow.hasTooMuchUnsent(1)]).toEqual([false, false]);
   });
 
-  it('does not wait for a stream that took everything: it would not call back', () => {
+  it('does not wait for a stream that accepted everything, because it would never call back', () => {
     const { flow, stream } = new Client();
     stream.write = () => false;
     flow.write(new Uint8Array(2 * UNSENT_BYTES_PAUSE));
@@ -88,7 +88,7 @@ describe('reading from a client', () => {
 });
 
 describe('a client that does not read its replies', () => {
-  it('is above the hard limit at once, with what its owner keeps', () => {
+  it('exceeds the hard limit immediately, counting what its owner buffers', () => {
     const { flow, stream } = new Client();
     stream.takes = false;
     flow.write(new Uint8Array(6_000));
@@ -113,7 +113,7 @@ describe('a client that does not read its replies', () => {
     expect([flow.checkSlowClient(0), flow.checkOutput(1_001, 1_001)]).toEqual(['fits', 'slow']);
   });
 
-  it('is not to blame for replies that wait for an earlier one', () => {
+  it('is not penalized for replies that wait for an earlier reply', () => {
     const { flow } = new Client();
     expect([flow.checkOutput(9_000, 1_000), flow.checkOutput(9_000, 1_001)]).toEqual(['fits', 'slow']);
   });

@@ -1,4 +1,4 @@
-/** Goal: every stream gets its turn, and one turn only. Method: turns by hand. */
+/** Every stream gets exactly one turn. The test runs the turns manually. */
 import { describe, expect, it } from 'vitest';
 import { StreamTurns, TURN_WORK_MS, type TurnTaker } from '../../../src/api/stream-flow-control.js';
 import { KvGateway } from './resp/kv-gateway.js';
@@ -18,7 +18,7 @@ function setUp(): {
 }
 
 describe('turns of streams', () => {
-  it('a stream that is scheduled several times gets one turn, and another stream is the first each time', () => {
+  it('a stream that is scheduled several times gets one turn, and the first stream rotates', () => {
     const { time, turns, log, stream } = setUp();
     const streams = [stream('a'), stream('b'), stream('c')];
     for (let turn = 0; turn < 3; turn++) {
@@ -41,7 +41,7 @@ describe('turns of streams', () => {
     expect(log).toEqual(['a', 'end', 'a', 'end']);
   });
 
-  it('when the gateway has room again, streams that stopped reading get a turn, the longest wait first', () => {
+  it('when the gateway has capacity again, paused streams get a turn, longest-waiting first', () => {
     const { time, gateway, turns, log, stream } = setUp();
     const [a, b, c] = [stream('a'), stream('b'), stream('c')];
     for (const each of [a, b, c, a]) turns.onPaused(each);
@@ -51,7 +51,7 @@ describe('turns of streams', () => {
     expect(log).toEqual(['b', 'a', 'end']);
   });
 
-  it('work adds up until the next turn, which comes by itself', () => {
+  it('work accumulates until the next turn, which is scheduled automatically', () => {
     const { time, turns } = setUp();
     turns.addWork(600_000);
     expect(turns.isWorkDone).toBe(false);

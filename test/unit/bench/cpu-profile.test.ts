@@ -24,7 +24,7 @@ const PROFILE: CpuProfile = {
 };
 
 describe('a profile', () => {
-  it('gives each function the time until the next sample, and keeps idle time apart', () => {
+  it('charges each function the time until the next sample, and reports idle time separately', () => {
     const summary = summariseProfiles([PROFILE]);
     expect(summary.idleMs).toBeCloseTo(0.1);
     expect(summary.busyMs).toBeCloseTo(0.9);
@@ -53,7 +53,7 @@ describe('a profile', () => {
     expect(summary.idleMs).toBe(0);
   });
 
-  it('is told with shares and without failing on nothing', () => {
+  it('is printed with percentages, even when empty', () => {
     expect(describeProfile(summariseProfiles([PROFILE]), 5)).toMatch(/55\.6 % {2}apply {2}src\/kv/);
     expect(describeProfile(summariseProfiles([]), 5)).toContain('0.0 % busy');
   });

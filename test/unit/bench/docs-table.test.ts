@@ -50,7 +50,7 @@ it('keeps the figures of other commands when one is measured again', () => {
   expect(benchmarksPage(root)).toBe(page);
 });
 
-it('is measured whole', () => {
+it('is fully measured', () => {
   expect(parseOptions(['--docs']).ok).toBe(true);
   expect(parseOptions(['--docs', '--quick']).ok).toBe(false);
   expect(parseOptions(['--docs', '--only', 'map']).ok).toBe(false);

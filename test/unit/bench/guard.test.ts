@@ -1,4 +1,4 @@
-/** The guard's verdict: it fails for a slower checkout, and not for a disturbed round. */
+/** The regression guard fails for a slower checkout, but not for one noisy round. */
 import { describe, expect, it } from 'vitest';
 
 import {
@@ -11,7 +11,7 @@ import { Results } from '../../../scripts/bench/results/samples.js';
 
 const ROW = 'spread.writes.64x1';
 const BOUNDS = { cpuRatioMax: 1.15, rateRatioMin: 0.75 };
-/** Microseconds of a command, and commands a second; null: the row was refused in that round. */
+/** Microseconds per command and commands per second, or null if the row was rejected in that round. */
 type Round = readonly [cpuUs: number, perSecond: number] | null;
 
 function resultsOf(rounds: readonly Round[]): Results {
@@ -39,7 +39,7 @@ const BASE = resultsOf([
 const judge = (...ours: Round[]): RowVerdict => judgeRow(ROW, resultsOf(ours), BASE, 3, BOUNDS);
 
 describe('the guard', () => {
-  it('passes a checkout within the bounds, also if one round was disturbed', () => {
+  it('passes a checkout within the bounds, even if one round was noisy', () => {
     expect(exitCodeOf([judge([110, 900], [300, 300], [220, 450])])).toBe(0);
   });
 

@@ -39,11 +39,11 @@ describe('the scanner of replies', () => {
     expect(scan([...bytes].map((byte) => Uint8Array.of(byte)))).toEqual(EXPECTED);
   });
 
-  it('does not count a reply that is not whole', () => {
+  it('does not count an incomplete reply', () => {
     for (const reply of REPLIES) expect(scan([Buffer.from(reply.slice(0, -1))])).toEqual([]);
   });
 
-  it('refuses what is no reply', () => {
+  it('rejects bytes that are not a reply', () => {
     expect(() => scan([Buffer.from('HTTP/1.1')])).toThrow('begins with byte');
   });
 });
@@ -54,7 +54,7 @@ describe('the slot map', () => {
     `*3\r\n:${first}\r\n:${last}\r\n${node(port)}`;
   const text = `*3\r\n${range(0, 99, 1)}${range(100, 8000, 2)}${range(8001, 16_383, 1)}`;
 
-  it('is read from CLUSTER SLOTS, and only when the answer is whole', () => {
+  it('is read from CLUSTER SLOTS, but only from a complete reply', () => {
     const parsed = parseReply(text);
     expect(parsed?.end).toBe(text.length);
     const { addresses, ownerOf } = slotOwners(parsed?.value ?? null);
@@ -63,7 +63,7 @@ describe('the slot map', () => {
     for (let length = 0; length < text.length; length++) expect(parseReply(text.slice(0, length))).toBeNull();
   });
 
-  it('with a hole is refused, and so is an error', () => {
+  it('is rejected if it has a gap or is an error reply', () => {
     const holed = parseReply(`*1\r\n${range(0, 99, 1)}`);
     expect(() => slotOwners(holed?.value ?? null)).toThrow('no owner of slot 100');
     expect(() => parseReply('-CLUSTERDOWN no\r\n')).toThrow('CLUSTERDOWN');

@@ -28,7 +28,7 @@ describe('options', () => {
     });
   });
 
-  it('are fewer and shorter rounds when it should be quick, unless they are given', () => {
+  it('are fewer and shorter rounds in quick mode, unless they are given', () => {
     expect(options('--quick')).toMatchObject({ rounds: 2, seconds: 0.7, quick: true });
     expect(options('--quick', '--rounds', '4')).toMatchObject({ rounds: 4, seconds: 0.7 });
   });
@@ -38,7 +38,7 @@ describe('options', () => {
     expect(options('--json', 'out.json').jsonFile).toBe('out.json');
   });
 
-  it('that nobody knows, or that make no sense, are refused by name', () => {
+  it('that are unknown or invalid are rejected by name', () => {
     expect(problem('--fast')).toContain('--fast: no such option');
     expect(problem('--rounds')).toContain('--rounds: expected a value');
     expect(problem('--rounds', '0')).toContain('from 1 to 100');
@@ -47,7 +47,7 @@ describe('options', () => {
     expect(problem('--json', '--quick')).toContain('--json: expected a value');
   });
 
-  it('all stand in the help', () => {
+  it('all appear in the help', () => {
     for (const name of [
       'quick',
       'rounds',
@@ -70,12 +70,12 @@ describe('rows', () => {
     return selection.rows.map((row) => row.id);
   };
 
-  it('have names of their own and systems that are explained', () => {
+  it('have unique names and documented systems', () => {
     expect(new Set(ROWS.map((row) => row.id)).size).toBe(ROWS.length);
     for (const row of ROWS) expect(SYSTEMS[row.system]).toBeDefined();
   });
 
-  it('are chosen by words, of which those of one kind add up and kinds narrow each other', () => {
+  it('are selected by words: words of one kind are ORed, and kinds are ANDed', () => {
     expect(ids('map', 'etcd', 'writes', '64x1')).toEqual(['etcd.writes.64x1', 'map.writes.64x1']);
     expect(ids('node.reads.1x1')).toEqual(['node.reads.1x1']);
     expect(ids('sdk', 'node.reads.1x1')).toContain('node.reads.1x1');
@@ -98,7 +98,7 @@ describe('rows', () => {
 });
 
 describe('the order of a round', () => {
-  it('begins with another one each time', () => {
+  it('starts with a different one each time', () => {
     expect([0, 1, 2, 3].map((round) => rotate(['a', 'b', 'c'], round).join(''))).toEqual([
       'abc',
       'bca',

@@ -1,4 +1,4 @@
-/** Ports of test servers: nobody else gets them, in this process or in another. */
+/** Test server ports are exclusive, both within this process and across processes. */
 import { execFile } from 'node:child_process';
 import net from 'node:net';
 import path from 'node:path';
@@ -23,7 +23,7 @@ it('gives each process ports of its own, even while nobody listens on them', asy
   }
 });
 
-it('gives ports in a row, past those that are taken', async () => {
+it('allocates consecutive ports, skipping those in use', async () => {
   const [before = 0] = await freePorts(1);
   const taken = net.createServer();
   await new Promise<void>((resolve) => taken.listen(before + 2, '127.0.0.1', resolve));
@@ -33,7 +33,7 @@ it('gives ports in a row, past those that are taken', async () => {
   expect(others).toEqual([first + 1, first + 2]);
 });
 
-it('gives no port twice to those who ask at once', async () => {
+it('never gives the same port to concurrent callers', async () => {
   const lists = await Promise.all([1, 2, 3, 4].map(() => freePorts(5)));
   expect(new Set(lists.flat()).size).toBe(20);
 });

@@ -1,4 +1,4 @@
-/** What the load generators print, read as figures; and whatever they print instead, refused. */
+/** Parses the load generators' output into figures, and rejects any other output. */
 import { describe, expect, it } from 'vitest';
 
 import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
@@ -21,7 +21,7 @@ describe('redis-benchmark', () => {
     expect(parseRedisBenchmark(swapped, 'GET')).toEqual({ perSecond: 100, p50Ms: 4, p99Ms: 9, errors: 0 });
   });
 
-  it('is read behind the lines that --cluster puts first', () => {
+  it('is read after the lines that --cluster prints first', () => {
     const preface = 'Cluster has 3 master nodes:\n\nMaster 0: 83e8 127.0.0.1:21902\n\n';
     const row = '"GET","2645.50","0.282","0.024","0.167","0.671","1.383","7.919"';
     expect(parseRedisBenchmark(`${preface}${HEADER}\n${row}\n`, 'GET').perSecond).toBe(2645.5);
@@ -34,7 +34,7 @@ describe('redis-benchmark', () => {
     ['a missing column', '"test","rps"\n"SET","10"\n'],
     ['a rate of zero', `${HEADER}\n"SET","0.00","0","0","0","0","0","0"\n`],
     ['no number', `${HEADER}\n"SET","nan","0","0","0","0","0","0"\n`],
-  ])('is refused when it printed %s', (_, output) => {
+  ])('is rejected when it printed %s', (_, output) => {
     expect(() => parseRedisBenchmark(output, 'SET')).toThrow('redis-benchmark gave');
   });
 });
@@ -45,7 +45,7 @@ describe('etcdload', () => {
     expect(parseEtcdLoad(line)).toEqual({ perSecond: 8836, p50Ms: 6.8, p99Ms: 16.1, errors: 2 });
   });
 
-  it('is refused when a figure is missing', () => {
+  it('is rejected when a figure is missing', () => {
     expect(() => parseEtcdLoad('{"ops_per_s":8836}')).toThrow('etcdload gave');
     expect(() => parseEtcdLoad('panic: no')).toThrow('no result');
   });
@@ -63,11 +63,11 @@ describe('the test of killed nodes', () => {
 describe("a process' times", () => {
   const fields = ['S', ...Array.from({ length: 10 }, () => '7'), '150', '50', '20', '30', '20', '0'];
 
-  it('are found behind a name that holds blanks and parentheses', () => {
+  it('are found after a name that contains spaces and parentheses', () => {
     expect(parseProcStat(`42 (a (b) c) ${fields.join(' ')}`)).toEqual({ own: 2, endedChildren: 0.5 });
   });
 
-  it('are refused where there are none', () => {
+  it('are rejected where there are none', () => {
     expect(() => parseProcStat('42 (a) S 1 2')).toThrow('no process times');
   });
 });
@@ -76,7 +76,7 @@ describe('a metric', () => {
   const page =
     '# HELP reads_total x\nreads_total{shard="1"} 3\nreads_total{shard="2"} 4.5\nreads_total_more 100\nother 1\n';
 
-  it('is summed over its labels, and not mixed with names that begin alike', () => {
+  it('is summed over its labels, and not confused with names that share its prefix', () => {
     expect(sumOfMetric(page, 'reads_total')).toBe(7.5);
     expect(sumOfMetric(page, 'other')).toBe(1);
   });

@@ -1,4 +1,6 @@
-/** Reads count only if ReadIndex rounds covered them: the proof must fail for servers that answer without asking. */
+/**
+ * Reads count only if ReadIndex rounds covered them. The proof must fail for servers that reply without a quorum check.
+ */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
@@ -7,7 +9,7 @@ import { readCountersOf, whyReadsDontCount } from '../../../scripts/bench/proces
 const ZERO = { confirmed: 0, rounds: 0, inLog: 0, witnessed: 0 };
 
 describe('reads', () => {
-  it('count when each was confirmed and there were rounds enough', () => {
+  it('count when each was confirmed and there were enough rounds', () => {
     expect(
       whyReadsDontCount(ZERO, { confirmed: 1000, rounds: 100, inLog: 0, witnessed: 0 }, 1000, 64),
     ).toBeNull();
@@ -21,18 +23,18 @@ describe('reads', () => {
     ).toBeNull();
   });
 
-  it('are refused when one was not confirmed', () => {
+  it('are rejected when one was not confirmed', () => {
     expect(whyReadsDontCount(ZERO, { confirmed: 999, rounds: 999, inLog: 0, witnessed: 0 }, 1000, 64)).toBe(
       'not linearizable: 999 of 1000 reads were confirmed by a ReadIndex round',
     );
   });
 
-  it('are refused when the confirmations are those of an earlier run', () => {
+  it('are rejected when the confirmations are those of an earlier run', () => {
     const before = { confirmed: 5000, rounds: 500, inLog: 0, witnessed: 0 };
     expect(whyReadsDontCount(before, before, 1000, 64)).toContain('0 of 1000');
   });
 
-  it('are refused when fewer rounds ran than the open reads allow', () => {
+  it('are rejected when fewer rounds ran than the open reads allow', () => {
     expect(
       whyReadsDontCount(ZERO, { confirmed: 1000, rounds: 15, inLog: 0, witnessed: 0 }, 1000, 64),
     ).toContain('at least 16');
@@ -41,7 +43,7 @@ describe('reads', () => {
     ).toContain('at least 1');
   });
 
-  it('that rode in the log need no round, and excuse no other read', () => {
+  it('that went through the log need no round, and excuse no other read', () => {
     const after = { confirmed: 40, rounds: 4, inLog: 960, witnessed: 0 };
     expect(whyReadsDontCount(ZERO, after, 1000, 64)).toBeNull();
     expect(whyReadsDontCount(ZERO, { ...after, inLog: 959 }, 1000, 64)).toContain('40 of 41');
@@ -51,7 +53,7 @@ describe('reads', () => {
     ).toContain('at least 1');
   });
 
-  it('that nobody made need no rounds', () => {
+  it('need no rounds if there were none', () => {
     expect(whyReadsDontCount(ZERO, ZERO, 0, 64)).toBeNull();
   });
 
@@ -89,7 +91,7 @@ describe('the counters', () => {
     });
   });
 
-  it('must be there: a server without them proves nothing', () => {
+  it('must exist, because a server without them proves nothing', () => {
     expect(() => readCountersOf([page(3, 2), 'quorate_ready 1\n'])).toThrow('not linearizable');
   });
 });

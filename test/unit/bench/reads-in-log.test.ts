@@ -1,4 +1,4 @@
-/** The counter by which the benchmark knows reads that rode in the log: it moves when they are answered, not before. */
+/** The benchmark's counter of reads that went through the log increases when they are answered, and not before. */
 import { expect, it } from 'vitest';
 
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';

@@ -31,7 +31,7 @@ const PROFILE: CpuProfile = {
   timeDeltas: [0, 100, 100, 100, 100, 100],
 };
 
-it('a helper counts for the stage that called it, all below a checkpoint for the checkpoint, and idle time for none', () => {
+it("a helper counts toward its caller's stage, checkpoint work toward the checkpoint, and idle time toward none", () => {
   expect(sharesOfStages([PROFILE], 0, Infinity)).toMatchObject({
     log: 0.25,
     apply: 0.5,

@@ -11,7 +11,7 @@ const figures = fc.array(fc.double({ min: 0.002, max: 50_000, noNaN: true }), {
 });
 
 describe('figures of a few rounds', () => {
-  it('have a middle that is not moved by one wild round', () => {
+  it('have a median that one outlier round does not move', () => {
     expect(median([10, 11, 12, 13, 9000])).toBe(12);
     expect(median([4, 1, 3, 2])).toBe(2.5);
     expect(spreadOf([3, 1, 2])).toEqual({ median: 2, low: 1, high: 3, count: 3 });
@@ -28,7 +28,7 @@ describe('figures of a few rounds', () => {
     );
   });
 
-  it('have quantiles that are values of theirs', () => {
+  it('have quantiles that are actual samples', () => {
     expect(quantile([5, 1, 4, 2, 3], 0.5)).toBe(3);
     expect(quantile([5, 1, 4, 2, 3], 0.99)).toBe(5);
     expect(quantile([5, 1, 4, 2, 3], 0)).toBe(1);
@@ -37,7 +37,7 @@ describe('figures of a few rounds', () => {
 });
 
 describe('a ratio', () => {
-  it('is made within rounds, so that a slow hour of the machine does not count for one side alone', () => {
+  it('is computed within rounds, so that a slow period on the machine affects both sides', () => {
     const ours = new Map([
       [0, 300],
       [1, 30],
@@ -76,7 +76,7 @@ describe('the count of a run', () => {
 });
 
 describe('the latency histogram', () => {
-  it('tells a quantile at most 2 % above the sorted one and never below it', () => {
+  it('reports a quantile at most 2% above the exact one and never below it', () => {
     fc.assert(
       fc.property(figures, fc.constantFrom(0.5, 0.9, 0.99, 1), (values, share) => {
         const histogram = new LatencyHistogram();
@@ -89,7 +89,7 @@ describe('the latency histogram', () => {
     );
   });
 
-  it('knows nothing when nothing was added, and forgets when it is cleared', () => {
+  it('is empty at first, and again after it is cleared', () => {
     const histogram = new LatencyHistogram();
     expect(histogram.quantileMs(0.5)).toBe(0);
     histogram.add(3);
@@ -97,7 +97,7 @@ describe('the latency histogram', () => {
     expect([histogram.count, histogram.quantileMs(0.99), histogram.maxMs]).toEqual([0, 0, 0]);
   });
 
-  it('keeps what is longer than its last bucket as its last bucket', () => {
+  it('counts values beyond its last bucket in that bucket', () => {
     const histogram = new LatencyHistogram();
     histogram.add(10_000_000);
     expect(histogram.count).toBe(1);

@@ -1,4 +1,4 @@
-/** Verdicts against the targets, and the report: what is missed, missing or refused must be seen as such. */
+/** Verdicts against the targets, and the report. Missed, missing and rejected results must be shown as such. */
 import { describe, expect, it } from 'vitest';
 
 import { align, peerOf, perOperationUs, rowTable } from '../../../scripts/bench/results/report.js';
@@ -38,7 +38,7 @@ describe('a target', () => {
     [750, 'reached'],
     [899, 'reached'],
     [900, 'goal reached'],
-  ])('for a rate is judged against the floor: %i of 1000', (ours, state) => {
+  ])('for a rate is evaluated against the floor: %i of 1000', (ours, state) => {
     const results = new Results();
     results.add('leader.writes.64x1', 0, sample(ours));
     results.add('floor.writes.64x1', 0, sample(1000));
@@ -105,7 +105,7 @@ describe('the table of rows', () => {
     expect(rowTable([row('node.writes.64x1')], results)).toContain('0.25 x floor, 2.00 x etcd');
   });
 
-  it('says what was refused and why, beside what was measured', () => {
+  it('shows what was rejected and why, next to what was measured', () => {
     const results = new Results();
     results.refuse('map.reads.64x1', 'not linearizable: 0 of 10 reads');
     results.add('map.writes.64x1', 0, sample(1, { notes: ['the pace was not held'] }));
@@ -125,14 +125,14 @@ describe('the table of rows', () => {
     expect(rowTable([row('idle.1000-shards')], results)).toContain('2.50 % of a core (2.50 to 2.50)');
   });
 
-  it('sets pipelined rows against the same clients of etcd, which cannot pipeline', () => {
+  it('compares pipelined rows with the same number of clients for etcd, which cannot pipeline', () => {
     expect(peerOf(row('node.reads.64x16'))).toBe('etcd.reads.64x1');
     expect(peerOf(row('single.writes.50x16'))).toBe('redis.writes.50x16');
     expect(peerOf(row('etcd.reads.64x1'))).toBeNull();
     expect(perOperationUs(2, sample(1))).toBe(2000);
   });
 
-  it('pads columns and leaves no blanks at the ends of lines', () => {
+  it('pads columns and leaves no trailing spaces', () => {
     expect(
       align([
         ['a', 'bb', ''],

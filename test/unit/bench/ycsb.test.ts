@@ -1,4 +1,4 @@
-/** The YCSB workloads have the mixes and the skew of their definition, and replies are told from misses. */
+/** The YCSB workloads have their defined mixes and skew, and hits are distinguished from misses. */
 import { describe, expect, it } from 'vitest';
 
 import { memcachedDialect, respDialect } from '../../../scripts/bench/load/dialects.js';

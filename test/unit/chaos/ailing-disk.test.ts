@@ -1,4 +1,4 @@
-/** The disk that a server of the chaos harness sees, through the server's own adapters' calls. */
+/** The disk that a server in the chaos harness sees, tested through the server's own adapter calls. */
 import nodeFs, { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -16,7 +16,7 @@ let data: string;
 let ailments: Ailments;
 let fs: typeof nodeFs;
 let notes: DurableNotes;
-/** Of each test alone: the others, and those of other files, keep classic-level as it is. */
+/** A per-test subclass, so that other tests and files keep the original classic-level. */
 let OwnLevel: new (location: string) => ClassicLevel;
 
 beforeEach(() => {
@@ -50,7 +50,7 @@ const write = (file: number, text: string, at = nodeFs.fstatSync(file).size): Pr
   told((done) => fs.write(file, Buffer.from(text), 0, text.length, at, done));
 
 describe('files', () => {
-  it('are full when the room is used up, and have room again later', async () => {
+  it('are full when the space is used up, and have free space again later', async () => {
     const file = await opened(`${data}/a`);
     await write(file, 'before ');
     ailments = { ...WELL, roomBytes: 5 };
@@ -70,7 +70,7 @@ describe('files', () => {
     await told((done) => fs.close(file, done));
   });
 
-  it('tell how little room there is', async () => {
+  it('report how little space is left', async () => {
     ailments = { ...WELL, roomBytes: 100_000 };
     const facts = await told<nodeFs.StatsFs>((done) => fs.statfs(data, done));
     expect((facts?.bavail ?? 0) * (facts?.bsize ?? 0)).toBeLessThanOrEqual(100_000);
@@ -135,7 +135,7 @@ describe('in-place writes', () => {
 });
 
 describe('stores', () => {
-  it('keep a synced batch over a power cut, and lose the one whose fsync was under way', async () => {
+  it('keep a synced batch across a power cut, and lose the one whose fsync was in progress', async () => {
     const store = new OwnLevel(`${data}/log/state`);
     await store.open();
     await store.batch().put('a', '1').write({ sync: true });
@@ -163,7 +163,7 @@ describe('stores', () => {
     expect(sizeOfLog()).toBe(synced);
   });
 
-  it("are full in LevelDB's words", async () => {
+  it("report a full disk with LevelDB's message", async () => {
     const store = new OwnLevel(`${data}/log/state`);
     await store.open();
     ailments = { ...WELL, roomBytes: 0 };

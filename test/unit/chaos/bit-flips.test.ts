@@ -1,4 +1,4 @@
-/** Damage that the chaos harness does to a node's disk. */
+/** How the chaos harness corrupts a node's disk. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -65,6 +65,6 @@ it('hits only the journal batches that the watermark covers', () => {
   expect(hit).toEqual(new Set([1, 2]));
 });
 
-it('says when there is nothing to damage', () => {
+it('reports when there is nothing to corrupt', () => {
   expect(flipBit(data, oldEnoughLogs(data), new Prng(1))).toBeNull();
 });

@@ -1,4 +1,4 @@
-/** The check of restored backups passes one moment of the cluster during a backup, and nothing else. */
+/** The backup checker accepts only a state that the cluster had at one moment during the backup. */
 import { expect, test } from 'vitest';
 
 import { twinOf } from '../../../chaos/clients/workloads.js';

@@ -30,7 +30,7 @@ function problemsOf(kind: QueueKind, changes: Partial<QueueFindings> = {}): read
 }
 
 it.each(QUEUE_KINDS)(
-  '%s: a job with an unknown outcome may be there, but no refused or invented one',
+  '%s: a job with an unknown outcome may be there, but no rejected or invented one',
   (kind) => {
     expect(problemsOf(kind)).toEqual([]);
     expect(problemsOf(kind, { waiting: ['b', 'c'] })).toEqual([]);

@@ -1,4 +1,4 @@
-/** What a power cut leaves of a node's files, by the notes of its process. */
+/** What a power cut leaves of a node's files, according to its process's notes. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -26,7 +26,7 @@ const nothing = (): number => 0;
 const left = (name: string): string => readFileSync(`${data}/${name}`, 'utf8');
 
 describe('a power cut', () => {
-  it('leaves of a file what was fsynced', () => {
+  it('leaves only the fsynced part of a file', () => {
     const notes = new DurableNotes(data);
     notes.note(written('log/state/000003.log', 'synced, not synced'), 6);
     notes.note(written('WATERMARK', 'whole'), 5);
@@ -35,7 +35,7 @@ describe('a power cut', () => {
     expect([left('log/state/000003.log'), left('WATERMARK')]).toEqual(['synced', 'whole']);
   });
 
-  it('tears what was on its way', () => {
+  it('tears in-flight writes', () => {
     const notes = new DurableNotes(data);
     notes.note(written('log/state/000003.log', 'synced, not synced'), 6);
     notes.close();
@@ -52,7 +52,7 @@ describe('a power cut', () => {
     expect(left('log/journal')).toBe('..NEder..');
   });
 
-  it('keeps the logs of earlier lives, and nothing of one that was never fsynced', () => {
+  it('keeps the logs of earlier runs, and nothing of a log that was never fsynced', () => {
     written('log/state/000003.log', 'earlier');
     new DurableNotes(data).close();
     written('log/entries-000001/000010.log', 'never');
@@ -60,7 +60,7 @@ describe('a power cut', () => {
     expect([left('log/state/000003.log'), left('log/entries-000001/000010.log')]).toEqual(['earlier', '']);
   });
 
-  it('knows a file by its new name, and forgets one that is gone', () => {
+  it('tracks a renamed file, and forgets a deleted one', () => {
     const notes = new DurableNotes(data);
     notes.note(`${data}/a.tmp`, 1);
     notes.note(`${data}/b`, 1);

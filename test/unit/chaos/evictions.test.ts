@@ -1,4 +1,4 @@
-/** What nodes note of their evictions, from the state machine that applies one to the operations of the history. */
+/** How nodes record evictions, from the state machine that applies them to the operations in the history. */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -42,7 +42,7 @@ function runOver(
   return { reader: new ByteReader(names.take()), state } as unknown as EvictingCommand;
 }
 
-test('a node notes the items that are there, and leaves its reader where it was', () => {
+test("a node records the existing items, and leaves its reader's position unchanged", () => {
   const data = path.join(folder, 'n1');
   const items = new Map([
     [1, { key: 'a', value: 'x' }],
@@ -58,7 +58,7 @@ test('a node notes the items that are there, and leaves its reader where it was'
   expect(readFileSync(evictionsPath(data), 'utf8')).not.toContain('over');
 });
 
-test('of the notes of all replicas the first counts, and half a line does not', () => {
+test('the first record among all replicas counts, and a partial line does not', () => {
   const note = (version: number, atNs: number): string =>
     JSON.stringify({ key: 'a', version, value: `v${version}`, atNs: String(atNs) } satisfies NotedEviction);
   const texts = [

@@ -1,4 +1,4 @@
-/** The network between nodes of a chaos run: who is cut off from whom, by where a connection comes from and what listens. */
+/** The network in a chaos run: partitions between nodes, based on each connection's source and listener. */
 import { once } from 'node:events';
 import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -9,7 +9,7 @@ import { callFrom } from '../../../chaos/preload/own-address.js';
 let links: Links;
 let node: net.Server;
 let port: number;
-/** What the node at place 1 heard. */
+/** What the node at place 1 received. */
 let heard: string[];
 const callers: net.Socket[] = [];
 
@@ -40,7 +40,7 @@ function call(place: number): net.Socket {
   return caller;
 }
 
-it('holds back what comes from a node that is cut off, and from no other; it comes when that is over', async () => {
+it('holds back traffic only from a partitioned node, and delivers it when the partition heals', async () => {
   const [two, three] = [call(2), call(3)];
   two.write('<two>');
   await expect.poll(() => heard).toEqual(['<two>']);
@@ -57,7 +57,7 @@ it('holds back what comes from a node that is cut off, and from no other; it com
   await expect.poll(() => heard.at(-1)).toBe('<two again>');
 });
 
-it('holds back the first word of a new connection, too, and never clients', async () => {
+it('also holds back the first bytes of a new connection, but never client traffic', async () => {
   links.cut(2, 1);
   call(2).write('<two>');
   call(0).write('<client>');

@@ -1,4 +1,4 @@
-/** A small report with something of everything, for tests of what is made of reports. */
+/** A small report with every kind of content, for tests of code that processes reports. */
 import type { Report } from '../../../chaos/report/report.js';
 
 const SHARDS = 4;

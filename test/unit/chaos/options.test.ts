@@ -1,4 +1,4 @@
-/** The command line of the chaos harness: what it takes, what it refuses and in which words. */
+/** The chaos harness's command line: what it accepts, what it rejects, and its error messages. */
 import { expect, test } from 'vitest';
 
 import { readCommandLine, repeatLine, UsageError, type CommandLine } from '../../../chaos/options.js';
@@ -6,7 +6,7 @@ import { readCommandLine, repeatLine, UsageError, type CommandLine } from '../..
 const read = (line: string): CommandLine | null =>
   readCommandLine(line === '' ? [] : line.split(' '), () => 5);
 
-test('without options everything that there is, with a seed that was drawn', () => {
+test('without options, everything is enabled and the seed is random', () => {
   const options = read('')?.options;
   expect(options).toMatchObject({ nodes: 5, seconds: 300, seed: 5 });
   expect(options?.workloads).toEqual([
@@ -26,7 +26,7 @@ test('without options everything that there is, with a seed that was drawn', () 
   expect(read('--help')).toBe(null);
 });
 
-test('the line that repeats a run reads as what it was made of', () => {
+test('the command line that repeats a run parses to the original options', () => {
   const options = read('--nodes 3 --minutes 0.5 --seed 9 --faults kill --workload set,feed --evict')?.options;
   expect(options).toMatchObject({
     nodes: 3,
@@ -40,7 +40,7 @@ test('the line that repeats a run reads as what it was made of', () => {
   expect(read(line.replace('npm run chaos -- ', ''))?.options).toEqual(options);
 });
 
-test('no faults at all is a choice, too', () => {
+test('a run without faults can be requested', () => {
   const options = read('--faults none')?.options;
   expect(options?.faults).toEqual([]);
   expect(repeatLine(options as CommandLine['options'])).toContain('--faults none ');
@@ -53,7 +53,7 @@ test.each([
   ['--nodes 3.5', 'a whole number'],
   ['--minutes soon', '--minutes'],
   ['--sed 3', "Unknown option '--sed'"],
-])('%s is refused', (line, words) => {
+])('%s is rejected', (line, words) => {
   expect(() => read(line)).toThrow(UsageError);
   expect(() => read(line)).toThrow(words);
 });

@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { losePackets, whyNoPacketLoss } from '../../../chaos/cluster/packet-loss.js';
 
-it('packets are lost while that is asked, and only then', async (context) => {
+it('packets are dropped only while the fault is active', async (context) => {
   const reason = whyNoPacketLoss();
   if (reason !== null) context.skip(`packets can't be lost here: ${reason}`);
   const server = net.createServer((socket) => socket.end('here')).listen(0, '127.0.0.1');

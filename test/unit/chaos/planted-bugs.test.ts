@@ -1,4 +1,4 @@
-/** The places that planted bugs edit are there, each once: a build that is as good as the usual one would prove nothing. */
+/** The code that each planted bug edits exists exactly once. An unchanged build would prove nothing. */
 import { expect, it } from 'vitest';
 
 import { BUGS, PLANTED_BUGS } from '../../../chaos/bugs/planted-bugs.js';
@@ -9,6 +9,6 @@ it.each(BUGS)('%s', (bug) => {
   for (const edit of PLANTED_BUGS[bug].edits) expect(edited(edit)).toContain(edit.to);
 });
 
-it('the place where evictions are told', () => {
+it('the code that reports evictions', () => {
   expect(edited(TELL_EVICTIONS)).toContain(TELL_EVICTIONS.to);
 });

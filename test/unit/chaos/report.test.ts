@@ -1,4 +1,4 @@
-/** What a report makes of histories and looks, and the summary that a person reads. */
+/** How a report is built from histories and cluster samples, and its human-readable summary. */
 import { expect, test } from 'vitest';
 
 import { availabilityOf, during, hurtAtOnce, lengthOf } from '../../../chaos/report/outages.js';
@@ -22,7 +22,7 @@ function told(
   return { asked: { ...asked, callNs: callMs * 1e6 }, status, returnNs, output: null, version: undefined };
 }
 
-test('a second has what was told in it, and how long that took', () => {
+test('each second has the operations that completed in it, and their latency', () => {
   const operations = [
     told('put', 'a', [0, 10]),
     told('put', 'a', [100, 130]),
@@ -38,7 +38,7 @@ test('a second has what was told in it, and how long that took', () => {
   ]);
 });
 
-test('a shard is away from one acknowledged write to the next; reads and refusals do not count', () => {
+test('a shard is unavailable between two acknowledged writes; reads and rejections do not count', () => {
   const operations = [
     told('put', 'a', [400, 500]),
     told('get', 'a', [1_000, 1_100]),
@@ -53,7 +53,7 @@ test('a shard is away from one acknowledged write to the next; reads and refusal
   expect(lengthOf(c?.longest ?? { fromMs: 0, untilMs: 0 })).toBe(4_000); // never a write
 });
 
-test('faults belong to a pause when any moment is common to both', () => {
+test('a fault belongs to a pause if they overlap in time', () => {
   const faults = [
     { name: 'before', fromMs: 0, untilMs: 10 },
     { name: 'into', fromMs: 5, untilMs: 15 },
@@ -62,7 +62,7 @@ test('faults belong to a pause when any moment is common to both', () => {
   expect(during(faults, { fromMs: 10, untilMs: 20 }).map(({ name }) => name)).toEqual(['into']);
 });
 
-test('hurt at once is what was hurt at the same moment of a pause', () => {
+test('only faults that were active at the same moment of a pause count as simultaneous', () => {
   const fault = (node: number, fromMs: number, untilMs: number) => ({ node, fromMs, untilMs });
   const faults = [fault(1, 0, 20), fault(2, 15, 30), fault(3, 25, 40), fault(4, 15, 20), fault(2, 16, 18)];
   expect(hurtAtOnce([1, 2, 3], faults, { fromMs: 10, untilMs: 50 })).toBe(2);
@@ -71,7 +71,7 @@ test('hurt at once is what was hurt at the same moment of a pause', () => {
   expect(hurtAtOnce([5], faults, { fromMs: 0, untilMs: 50 })).toBe(0);
 });
 
-test('a shard is where it was last seen before', () => {
+test('a shard is located where it was last seen', () => {
   const at = (node: number) => {
     const cluster = makeCluster();
     const replicas = [{ replica: 1, node, isLearner: false }];
@@ -85,7 +85,7 @@ test('a shard is where it was last seen before', () => {
   expect([500, 2_500, 3_000].map((atMs) => homesOf(1, looks, atMs))).toEqual([[7], [7], [8]]);
 });
 
-test('leaders as they were seen, and unknown while nobody could be asked', () => {
+test('leaders are reported as observed, and as unknown while no node was reachable', () => {
   const led = (leader: number) => {
     const cluster = makeCluster();
     return { ...cluster, shards: cluster.shards.map((shard) => ({ ...shard, leader })) };
@@ -101,7 +101,7 @@ test('leaders as they were seen, and unknown while nobody could be asked', () =>
   ]);
 });
 
-test('plans from first sight to their end, also when they came and went between two looks', () => {
+test('plans are tracked from first sight to their end, even if they start and finish between two samples', () => {
   const moves = [makeMove(2)];
   const looks = [
     { atMs: 0, cluster: makeCluster() },
@@ -123,7 +123,7 @@ test('plans from first sight to their end, also when they came and went between 
   ]);
 });
 
-test('every shard has a tag of its own, or one for each half if it may split', () => {
+test('every shard has its own tag, or one for each half if it may split', () => {
   const { shards } = makeCluster();
   const ids = shardsWithSlots(shards).map(({ id }) => id);
   const owners = (maySplit: boolean) =>
@@ -167,13 +167,13 @@ test('the summary of a run that passed', () => {
   `);
 });
 
-test('the summary of a run in which no single fault kept a shard away', () => {
+test('the summary of a run in which no single fault made a shard unavailable', () => {
   expect(summaryOf(madeUpReport({ oneFault: null }))).toContain(
     'one fault   no shard was away for a second while just one fault was on',
   );
 });
 
-test('every range has its longest pause beside the faults that were on', () => {
+test('every range shows its longest pause next to the active faults', () => {
   expect(pausesOf(madeUpReport())).toHaveLength(5);
   expect(pausesOf(madeUpReport())[2]).toBe(
     '  slots 4096-8191, shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)',

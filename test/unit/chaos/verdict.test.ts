@@ -1,4 +1,4 @@
-/** Each checker of a chaos run on a small run that is right, and on ones that each break one rule: those it must refuse. */
+/** Each chaos checker accepts a small correct run, and rejects runs that each break one rule. */
 import { expect, test } from 'vitest';
 
 import { checkDisks, type DiskContents } from '../../../chaos/verdict/check-disks.js';
@@ -34,9 +34,9 @@ interface Step {
   readonly ttlMs?: number;
   readonly expectedVersion?: number;
   readonly version?: number;
-  /** Of a read that may be stale. */
+  /** The bound for a read that may be stale. */
   readonly staleMs?: number;
-  /** From call to return; without it each step begins behind the one before. */
+  /** The call and return times. By default, each step starts after the previous one. */
   readonly atMs?: readonly [number, number];
 }
 
@@ -81,7 +81,7 @@ test('a stale read may show what was there within its bound, and nothing older',
   expect(problemsOf(...twice, read('a', 2_500, 1_000))).toHaveLength(1);
 });
 
-test('a stale read that shows a key as absent which was there all the time is refused', () => {
+test('a stale read that misses a key that existed the whole time is rejected', () => {
   const written: Step = { op: 'put_if_absent', value: 'a', output: 1, atMs: [0, 5] };
   const read: Step = { op: 'get', output: null, staleMs: 5_000, atMs: [9_000, 9_005] };
   expect(problemsOf(written, read)[0]).toContain('no order explains');
@@ -89,14 +89,14 @@ test('a stale read that shows a key as absent which was there all the time is re
   expect(problemsOf(written, { ...read, atMs: [4_000, 4_005] })).toEqual([]);
 });
 
-test('a counter that counts one write twice, or loses one, is refused', () => {
+test('a counter that counts one write twice, or loses one, is rejected', () => {
   const count = (output: number): Step => ({ op: 'incr', value: 1, output });
   expect(problemsOf(count(1), count(2))).toEqual([]);
   expect(problemsOf(count(1), count(3))).toHaveLength(1);
   expect(problemsOf(count(1), count(1))).toHaveLength(1);
 });
 
-test('two comparisons can not both have found the same version', () => {
+test('two comparisons cannot both have found the same version', () => {
   const written: Step = { op: 'put', value: 'a', output: null, version: 4 };
   const compare = (value: string, version: number): Step => ({
     ...{ op: 'cas', value, expectedVersion: 4, output: 1, version },
@@ -105,11 +105,11 @@ test('two comparisons can not both have found the same version', () => {
   expect(problemsOf(written, compare('b', 5), compare('c', 6))).toHaveLength(1);
 });
 
-test('a value with a time to live may neither go early nor come back', () => {
+test('a value with a TTL may neither expire early nor come back', () => {
   const written: Step = { op: 'put', value: 'a', output: null, ttlMs: 2_000, atMs: [0, 5] };
   const read = (output: string | null, atMs: number): Step => ({ op: 'get', output, atMs: [atMs, atMs + 5] });
   expect(problemsOf(written, read('a', 1_000), read(null, 2_100))).toEqual([]);
-  expect(problemsOf(written, read(null, 1_450))).toEqual([]); // within what clocks may be apart
+  expect(problemsOf(written, read(null, 1_450))).toEqual([]); // within the allowed clock skew
   expect(problemsOf(written, read(null, 1_000))).toHaveLength(1);
   expect(problemsOf(written, read(null, 2_100), read('a', 2_200))).toHaveLength(1);
   expect(problemsOf(written, read('a', 60_000))).toHaveLength(1);
@@ -134,7 +134,7 @@ test('an acknowledged operation that is not in the history is a problem', () => 
   ]);
 });
 
-test('of many wrong keys the first few are told', () => {
+test('only the first few of many wrong keys are reported', () => {
   const steps = Array.from({ length: 7 }, (_, i): Step => ({
     op: 'get',
     key: `k${i}`,
@@ -163,14 +163,14 @@ test.each([
   expect(checkSets(ADDED, new Map(Object.entries(found))).problems).toEqual(problems);
 });
 
-test('a member may be missing whose eviction is on record, and no other', () => {
+test('a member may be missing only if its eviction is on record', () => {
   const missing = (...evicted: string[]): readonly string[] =>
     checkSets(ADDED, new Map(), new Set(evicted)).problems;
   expect(missing('a')).toEqual([]);
   expect(missing('b')).toEqual(['a was acknowledged, and is missing']);
 });
 
-test('a run that is to evict, and evicts nothing, is refused', () => {
+test('a run that should evict but evicts nothing is rejected', () => {
   expect(checkEvictions({ evictions: [] }).problems).toEqual(['nothing was evicted']);
   const { operations } = historyOf([{ op: 'cad', output: 1 }]);
   expect(checkEvictions({ evictions: operations }).problems).toEqual([]);
@@ -201,7 +201,7 @@ test.each([
   expect(checkDisks(SHARDS, disks).problems).toEqual(problems);
 });
 
-test('memory and handles above their bounds are told, with node and time', () => {
+test('memory and handles above their bounds are reported, with node and time', () => {
   const memoryMaxBytes = 100 * 1024 * 1024;
   const boundBytes = residentBytesMax(memoryMaxBytes);
   const usage = { node: 2, atMs: 4_000, residentBytes: boundBytes, handles: 1_000 };
@@ -227,7 +227,7 @@ test('an open plan is a problem', () => {
   expect(checkPlans([makePlan(3, { note: 'waits' })]).problems).toEqual(['plan 3 (drain) is running: waits']);
 });
 
-test('a run in which clients got little done is refused, whatever the harness asked itself', () => {
+test('a run in which clients got little done is rejected, whatever the harness asked itself', () => {
   const read = (key: string, atMs: number, status: HistoryStatus = 'ok'): Step => ({
     ...{ op: 'get', output: null, key, status, atMs: [atMs, atMs + 1] },
   });
@@ -244,7 +244,7 @@ test('a run in which clients got little done is refused, whatever the harness as
   ]);
 });
 
-test('large values are few, and yet there have to be some', () => {
+test('large values are rare, but there must be some', () => {
   const small = Array.from({ length: 1_000 }, (): Step => ({ op: 'get', output: null, key: 'register:1' }));
   const large: Step = { op: 'get', output: null, key: 'large:1' };
   const problems = (...steps: readonly Step[]): readonly string[] =>
@@ -253,7 +253,7 @@ test('large values are few, and yet there have to be some', () => {
   expect(problems(...small)).toEqual(['only 0.0 operations a second of "large" were acknowledged']);
 });
 
-test('a run with few near hits that relied on the watch, or with few events, is refused', () => {
+test('a run with few near hits that relied on the watch, or with few events, is rejected', () => {
   const { operations } = historyOf(Array<Step>(1_000).fill({ op: 'get', output: null, key: 'register:1' }));
   expect(checkEnough(operations, ['register'], 10_000, { nearHits: 99, events: 9 }).problems).toEqual([
     'only 99 near hits relied on the watch',
@@ -282,7 +282,7 @@ test('a near read may show what was replaced within its bound, and nothing older
   expect([problems('set', 1, 6_001), problems('tag', 2, 6_001)].flat()).toHaveLength(2);
 });
 
-test('a watch that repeats a change, or leaves one out without a resync that covers it, is refused', () => {
+test('a watch that repeats a change, or leaves one out without a resync that covers it, is rejected', () => {
   const change = (version: number, key: string | null = 'k', shard = 1) => ({
     shard,
     version,
@@ -311,7 +311,7 @@ test('a watch that repeats a change, or leaves one out without a resync that cov
   expect(afterMove(first, change(7, null, 3), change(9, 'k', 2))).toHaveLength(1);
 });
 
-test('a shard that stands still for long is refused where most of its replicas were well', () => {
+test('a long stall of a shard is rejected if most of its replicas were healthy', () => {
   const outage = { shard: 4, fromMs: 5_000, untilMs: 15_001, replicas: 3, hurt: 1 };
   const problems = (...outages: (typeof outage)[]): readonly string[] =>
     checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
@@ -321,7 +321,7 @@ test('a shard that stands still for long is refused where most of its replicas w
   ]);
 });
 
-test('the longest outage of one fault is one during which no other was on, with most replicas well', () => {
+test('the longest single-fault outage is one with no other active fault and most replicas healthy', () => {
   const kill = { kind: 'kill', node: 1, fromMs: 1_000, untilMs: 4_000 };
   const pause = { kind: 'pause', node: 2, fromMs: 10_000, untilMs: 20_000 };
   const faults = [kill, pause, { kind: 'slow-net', node: 0, fromMs: 14_000, untilMs: 15_000 }];
@@ -342,7 +342,7 @@ test('the longest outage of one fault is one during which no other was on, with 
   expect(longestOfOneFault(shards, [])).toBe(null);
 });
 
-test('a run in which every hand-over was aborted is refused', () => {
+test('a run in which every hand-over was aborted is rejected', () => {
   const plan = { id: 1, kind: 'split', node: 0, state: 'aborted', shards: [1, 2], fromMs: 0, untilMs: 1 };
   const plans = Array.from({ length: 6 }, () => plan);
   expect(checkHandOvers(plans, []).problems).toEqual(['all 6 hand-overs were aborted']);
@@ -358,7 +358,7 @@ test('a fault that never ended, and whatever else went wrong on the way, are pro
   );
 });
 
-test('feeds with a gap are refused, and so are feeds that nobody read or compared', () => {
+test('feeds with a gap are rejected, and so are feeds that nobody read or compared', () => {
   const found = { events: 9, moves: 2, resyncs: 1, compared: 3, uncompared: [], violations: [] };
   expect(checkFeeds(found).problems).toEqual([]);
   expect(checkFeeds({ ...found, violations: ['shard 1: event 5 after 3'] }).problems).toHaveLength(1);
@@ -393,7 +393,7 @@ test('one leader for each shard, members only and one state of the meta group pa
   ]);
 });
 
-test('a run with a cold tier in which no key was on disk, was read there, or came back, is refused', () => {
+test('a run with a cold tier in which no key was on disk, was read there, or came back, is rejected', () => {
   const page = 'quorate_cold_items{shard="1"} 3\nquorate_cold_hits_total 2\nquorate_cold_promoted_total 1\n';
   expect(checkTier([page, '']).problems).toEqual([]);
   expect(checkTier([page.replace(/ \d/g, ' 0')]).problems).toHaveLength(3);

@@ -1,4 +1,4 @@
-/** What clients of a chaos run ask for, and how the history tells it. */
+/** What the clients in a chaos run request, and how the history records it. */
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
@@ -6,7 +6,7 @@ import { drawConsistency } from '../../../chaos/clients/read-consistency.js';
 import { largeValue, toldValue, VALUE_BYTES_MAX } from '../../../chaos/clients/values.js';
 import { draw, type Asked } from '../../../chaos/clients/workloads.js';
 
-test('every level of consistency is asked for, and stale reads with several bounds', () => {
+test('every consistency level is requested, and stale reads use several bounds', () => {
   const prng = new Prng(1);
   const drawn = Array.from({ length: 500 }, () => drawConsistency(prng));
   const levels = new Set(drawn.map(({ consistency }) => consistency));
@@ -16,7 +16,7 @@ test('every level of consistency is asked for, and stale reads with several boun
   expect(new Set(drawn.map(({ maxStalenessMs }) => maxStalenessMs)).size).toBeGreaterThan(2);
 });
 
-test('large values have the length that was asked for, and a small mark of their own', () => {
+test('large values have the requested length and a small unique marker', () => {
   const value = largeValue('1.1', 100_000);
   expect(value).toHaveLength(100_000);
   expect(toldValue(value).length).toBeLessThan(60);
@@ -26,7 +26,7 @@ test('large values have the length that was asked for, and a small mark of their
   expect(toldValue('1.1')).toBe('1.1');
 });
 
-test('values are written up to the largest that servers take', () => {
+test('values are written up to the largest size that servers accept', () => {
   const prng = new Prng(1);
   let count = 0;
   const sizes: number[] = [];

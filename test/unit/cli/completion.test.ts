@@ -24,7 +24,7 @@ function offered(script: string, ...words: string[]): string[] {
 }
 
 describe('completion', () => {
-  it('offers commands, then theirs, then flags, and files for values', async () => {
+  it('offers commands, then subcommands, then flags, and files for values', async () => {
     const script = await scriptFor('bash');
     expect(offered(script, 'sh')).toEqual(['shard']);
     expect(offered(script, 'shard', 'ver')).toEqual(['verify']);
@@ -35,7 +35,7 @@ describe('completion', () => {
     expect(offered(script, 'completion', 'z')).toEqual(['zsh']);
   });
 
-  it('knows the same for zsh and fish', async () => {
+  it('offers the same for zsh and fish', async () => {
     for (const shell of ['zsh', 'fish']) {
       const script = await scriptFor(shell);
       expect(script).toContain('shard/recover');
@@ -47,7 +47,7 @@ describe('completion', () => {
   it.for([
     ['fish', ['--no-config'], "complete -C 'quorate shard ver'", 'verify\tcompare'],
     ['zsh', ['-f'], 'print -r -- "${functions[_quorate]}"', "'verify:compare"],
-  ] as const)('is taken by %s itself', async ([shell, words, ask, expected], context) => {
+  ] as const)('is accepted by %s itself', async ([shell, words, ask, expected], context) => {
     if (spawnSync(shell, ['--version']).error !== undefined)
       context.skip(`${shell} is not installed (apt-get install ${shell})`);
     const script = await scriptFor(shell);
@@ -63,7 +63,7 @@ describe('completion', () => {
     expect(stdout).toContain(expected);
   });
 
-  it('refuses another shell by naming these', async () => {
+  it('rejects another shell and lists the supported ones', async () => {
     const { code, err } = await runCommand(['completion', 'tcsh'], noCluster);
     expect([code, err]).toEqual([2, expect.stringContaining('bash, zsh, fish')]);
   });

@@ -24,7 +24,7 @@ class Copies {
   }
 }
 
-it('fewer copies need a yes, and nothing is changed without', async () => {
+it('fewer copies need confirmation, and nothing changes without it', async () => {
   const copies = new Copies();
   const alone = await copies.run('set replicas 1');
   expect(alone).toMatchObject({ code: 3, out: '' });
@@ -38,7 +38,7 @@ it('fewer copies need a yes, and nothing is changed without', async () => {
   expect(copies.changes.map(({ value }) => value)).toEqual(['1', '2']);
 });
 
-it('as many or more are set without a question, and so is all that takes nothing away', async () => {
+it('the same or more copies need no confirmation, nor does any change that removes nothing', async () => {
   const copies = new Copies();
   const harmless = ['set replicas 3', 'set replicas 5', 'set moves.perNodeMax 1', 'reset replicas'];
   for (const words of [...harmless, 'set memory.maxItems 3', 'reset memory.max']) {
@@ -53,7 +53,7 @@ it('a reset may drop copies, too', async () => {
   expect(copies.changes).toHaveLength(1);
 });
 
-it('less memory evicts items for good: that needs a yes', async () => {
+it('less memory evicts items permanently, so it needs confirmation', async () => {
   const copies = new Copies();
   const alone = await copies.run('set memory.maxItems 2');
   expect(alone.code).toBe(3);
@@ -61,7 +61,7 @@ it('less memory evicts items for good: that needs a yes', async () => {
     /^quorate: memory\.maxItems goes from 3 to 2, and data over the new limit is evicted: /,
   );
   expect((await copies.run('set memory.max 2mb')).code).toBe(0); // 3 bytes before
-  expect((await copies.run('set memory.max 2')).code).toBe(0); // the cluster refuses it, and says what it accepts
+  expect((await copies.run('set memory.max 2')).code).toBe(0); // the cluster rejects it and lists the accepted values
   copies.changes.length = 0;
   expect(copies.changes).toEqual([]);
   expect((await copies.run('set memory.maxItems 2 --yes')).code).toBe(0);

@@ -1,4 +1,4 @@
-/** Contexts: clusters by name, which are found while any of their nodes runs. */
+/** Contexts are named clusters, which can be reached while any of their nodes is running. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -41,7 +41,7 @@ async function run(line: string, gone: readonly string[] = []): Promise<RanComma
 }
 
 describe('a context', () => {
-  it('E159 finds the cluster after the node is gone that the user named', async () => {
+  it('E159 finds the cluster after the node that the user named is gone', async () => {
     expect((await run('context set shop --endpoint n1:1')).out).toBe('shop is the current context\n');
     expect((await run('node list')).code).toBe(0);
     const { code, asked } = await run('node list', ['n1:1']);
@@ -51,7 +51,7 @@ describe('a context', () => {
     );
   });
 
-  it('encrypts, with files that are found from every folder', async () => {
+  it('uses TLS, with files that are found from any directory', async () => {
     await run('context set shop --endpoint n1:1 --tls-ca ca.crt');
     tls = [];
     await run('node list');

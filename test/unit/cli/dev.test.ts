@@ -1,4 +1,6 @@
-/** The local cluster's plan and folder: which shape runs, which ports, which folders are touched, what is refused. */
+/**
+ * The local cluster's plan and directory: its shape, its ports, which directories are touched, and what is rejected.
+ */
 import {
   existsSync,
   mkdirSync,
@@ -35,7 +37,7 @@ const OPTIONS: DevOptions = {
 };
 
 describe('the shape', () => {
-  it('is three nodes, one shard and three replicas unless asked for', () => {
+  it('is three nodes, one shard and three replicas by default', () => {
     expect(decideShape({}, null, 'd')).toEqual({ ok: true, shape: { ...SHAPE, shards: 1 } });
     expect(decideShape({ nodes: 1 }, null, 'd')).toEqual({
       ok: true,
@@ -47,7 +49,7 @@ describe('the shape', () => {
     expect(decideShape({ shards: 16 }, SHAPE, 'd')).toEqual({ ok: true, shape: SHAPE });
   });
 
-  it('refuses other counts than the stored ones', () => {
+  it('rejects counts that differ from the stored ones', () => {
     expect(decideShape({ nodes: 5 }, SHAPE, 'd')).toMatchObject({
       ok: false,
       kind: 'refused',
@@ -55,7 +57,7 @@ describe('the shape', () => {
     });
   });
 
-  it('refuses more replicas than nodes', () => {
+  it('rejects more replicas than nodes', () => {
     expect(decideShape({ nodes: 2, replicas: 3 }, null, 'd')).toMatchObject({ ok: false, kind: 'usage' });
   });
 });
@@ -75,7 +77,7 @@ describe('the ports', () => {
     expect(checkPorts(planNodes(OPTIONS, 3))).toBeNull();
   });
 
-  it('must not meet, and must exist', () => {
+  it('must not collide, and must be valid', () => {
     const meeting = { ...OPTIONS, basePorts: { ...OPTIONS.basePorts, http: 7601 } };
     expect(checkPorts(planNodes(meeting, 3))).toMatchObject({
       problem: expect.stringMatching(/port 7601 .*(http of node 1|grpc of node 2)/),
@@ -97,7 +99,7 @@ describe('the restart line', () => {
   });
 });
 
-describe('the folder', () => {
+describe('the directory', () => {
   let folder = '';
   beforeEach(() => {
     folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-dev-'));
@@ -121,7 +123,7 @@ describe('the folder', () => {
     expect(inspectFolder(folder)).toMatchObject({ kind: 'foreign' });
   });
 
-  it('is refused when its shape is damaged or newer', () => {
+  it('is rejected when its shape file is corrupt or newer', () => {
     const file = path.join(folder, 'dev-settings.json');
     writeFileSync(file, '{');
     expect(inspectFolder(folder)).toMatchObject({
@@ -135,7 +137,7 @@ describe('the folder', () => {
     });
   });
 
-  it('is refused with what to do next, on standard error, and so are impossible counts', async () => {
+  it('is rejected with what to do next, on standard error, and so are impossible counts', async () => {
     const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
     const run = (...words: string[]): ReturnType<typeof runCommand> =>
       runCommand(['dev', '--data', folder, ...words], noCluster);
@@ -169,7 +171,7 @@ describe('the folder', () => {
     const node = { id: 1, pid: process.pid, ...addresses, data: path.join(folder, 'n1') };
     writeRunning(folder, [node]);
     expect(JSON.parse(readFileSync(path.join(folder, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });
-    expect(findRunning(folder)).toBe(0); // that pid is alive, but no server on that folder
+    expect(findRunning(folder)).toBe(0); // that pid is alive, but isn't a server for that directory
     forgetRunning(folder);
     expect(existsSync(path.join(folder, 'dev.json'))).toBe(false);
   });

@@ -12,7 +12,7 @@ import { runCommand } from '../../support/clients/command-line.js';
 
 const SOUND_PAGE = 'quorate_disk_free_bytes 1000\nquorate_disk_reserve_bytes 100\n';
 
-/** With a replica of each group, as far in its log as its number says. */
+/** The node has a replica of each group, whose log position follows from the node's number. */
 function makeStatus(nodeId: number, more: Partial<StatusResponse> = {}): StatusResponse {
   const configuration = { voters: [1, 2, 3], homes: [1, 2, 3].map((id) => ({ replica: id, node: id })) };
   const replicas = [0, 1, 2].map((group) => ({
@@ -43,7 +43,7 @@ function makeFacts(page = '', more: Partial<Facts> = {}): Facts {
   };
 }
 
-/** What is said, and the commands behind it. */
+/** The findings and their suggested commands. */
 function found(facts: Facts): string[] {
   return diagnose(facts).map(({ severity, what, commands }) =>
     [`${severity}: ${what}`, ...commands].join(' | '),
@@ -69,11 +69,11 @@ describe('addresses', () => {
 });
 
 describe('the cluster', () => {
-  it('is well when all is there', () => {
+  it('is healthy when nothing is missing', () => {
     expect(found(makeFacts())).toEqual([]);
   });
 
-  it('misses a dead node once, and not again for what it does not answer', () => {
+  it('reports a dead node once, and not again for its missing responses', () => {
     const cluster = makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] });
     const facts = makeFacts('', { cluster });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
@@ -82,7 +82,7 @@ describe('the cluster', () => {
     ]);
   });
 
-  it('tells a node that runs behind a broken connection from a dead one', () => {
+  it('distinguishes a running node with a broken connection from a dead one', () => {
     const deaf = makeNode(2, { unheardBy: [1, 3] });
     const facts = makeFacts('', { cluster: makeCluster({ nodes: [makeNode(1), deaf, makeNode(3)] }) });
     expect(found(facts)).toEqual(["wrong: node 2 is running, but node 1, 3 can't reach it"]);
@@ -93,14 +93,14 @@ describe('the cluster', () => {
     );
   });
 
-  it('reports a node that is down again and again', () => {
+  it('reports a node that keeps going down', () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isUnsteady: true })];
     expect(found(makeFacts('', { cluster: makeCluster({ nodes }) }))).toEqual([
       "notice: node 3 has been down so often that rebalancing won't move replicas to it for an hour | quorate rebalance",
     ]);
   });
 
-  it('gets a lost shard back from the living replica that has most', () => {
+  it('recovers a lost shard from the most up-to-date live replica', () => {
     const replicas = [3, 4, 5].map((node) => ({ replica: node, node, isLearner: false }));
     const [meta, first, second] = makeCluster().shards;
     const nodes = [1, 2, 3]
@@ -112,7 +112,7 @@ describe('the cluster', () => {
     );
   });
 
-  it('without a coordinator tells an election from a lost majority', () => {
+  it('without a coordinator, distinguishes an election from a lost majority', () => {
     const facts = makeFacts('', { cluster: null });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
       'wrong: the cluster has no coordinator at the moment | quorate doctor',
@@ -166,10 +166,10 @@ describe('the cluster', () => {
   });
 });
 
-describe('settings of the nodes that leases need equal', () => {
+describe('node settings that must match for leases', () => {
   type Change = { reads?: 'quorum' | 'lease'; tickMs?: number; electionTicks?: number };
 
-  /** What is said when nodes 1, 2, … were started with these. */
+  /** The findings when nodes 1, 2, … were started with these changes. */
   const said = (...changes: readonly Change[]): string[] => {
     const facts = makeFacts();
     const nodes = facts.nodes.map((node, i): NodeFacts => {
@@ -246,7 +246,7 @@ describe('a node', () => {
     expect(found(makeFacts(line))).toEqual([what]);
   });
 
-  it('is to go when its disk failed its checks again, which is named once, with the next step', () => {
+  it('must be replaced when its disk fails its checks again, which is reported once with the next step', () => {
     const said = (diskFailures: number, ...states: NodeInfo['state'][]): string[] => {
       const nodes = states.map((state, i) => makeNode(i + 1, { state }));
       const facts = makeFacts('quorate_log_corrupt_records_total 1', { cluster: makeCluster({ nodes }) });
@@ -274,14 +274,14 @@ describe('a node', () => {
     ]);
   });
 
-  it('has slow log writes when one in a hundred is', () => {
+  it('has slow log writes when one in a hundred is slow', () => {
     const page = (slow: number): string =>
       `quorate_log_fsync_seconds_bucket{le="0.1"} ${1000 - slow}\nquorate_log_fsync_seconds_bucket{le="+Inf"} 1000`;
     expect(found(makeFacts(page(10)))).toEqual([]);
     expect(found(makeFacts(page(11)))).toEqual([expect.stringContaining('longer than 100 ms')]);
   });
 
-  it('is named for its clock when it is the one that is off', () => {
+  it('is reported for clock skew when its clock is the outlier', () => {
     const off = (...ahead: number[]): string =>
       ahead.map((seconds, i) => `quorate_clock_offset_seconds{peer="${i}"} ${seconds}`).join('\n');
     expect(found(makeFacts(off(0.01, 0.9)))).toEqual([]);
@@ -291,7 +291,7 @@ describe('a node', () => {
     expect(found(makeFacts(off(-0.4, -0.4)))).toEqual([expect.stringContaining('400 ms ahead of')]);
   });
 
-  it('may be another one than should be there, not ready, or out of reach from here', () => {
+  it('may be the wrong node, not ready, or unreachable from here', () => {
     const facts = makeFacts();
     const withStatus = (status: StatusResponse | null): Facts => ({
       ...facts,
@@ -323,7 +323,7 @@ describe('the command', () => {
     return runCommand(['doctor', '--endpoint', 'n1:1', ...words], control, {}, { readPage });
   };
 
-  it('ends with 0 if nothing is wrong, else with 1 and commands that can be typed as they are', async () => {
+  it('exits with 0 if nothing is wrong, and otherwise with 1 and ready-to-run commands', async () => {
     expect(await run(true)).toMatchObject({
       code: 0,
       out: 'checked 3 nodes in cluster c1: no problems found\n',
@@ -334,7 +334,7 @@ describe('the command', () => {
     expect(ill.out).toContain('\n      quorate node remove 3 --endpoint n1:1\n');
   });
 
-  it('tells programs the same', async () => {
+  it('reports the same in machine-readable form', async () => {
     const { code, out } = await run(false, '--json');
     expect(code).toBe(1);
     expect(JSON.parse(out)).toMatchObject({

@@ -24,7 +24,7 @@ beforeAll(async () => {
   tree = flattenCommands(program);
 }, 240_000);
 
-/** What is wrong with a line such as `quorate node drain 3 --yes`; null: nothing. */
+/** The problem with a line such as `quorate node drain 3 --yes`, or null if it is valid. */
 function problemOf(line: string): string | null {
   const words = line.split(/\s+/).slice(1);
   let node = tree[0];
@@ -58,7 +58,7 @@ it.each(PAGES)('%s uses only commands and flags that exist', (page) => {
   expect(problemOf('quorate node drain 3 --wet')).toBe('no flag --wet');
 });
 
-it('the help of every command begins with examples, of commands and flags that there are, and tells exit codes', async () => {
+it("every command's help starts with examples that use existing commands and flags, and lists exit codes", async () => {
   const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
   const leaves = tree.filter(({ commands }) => commands.length === 0);
   expect(leaves.length).toBeGreaterThan(30);

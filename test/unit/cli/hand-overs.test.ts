@@ -52,7 +52,7 @@ it.each([
   ]);
 });
 
-it('a dry run shows every part, and fails if the cluster would refuse', async () => {
+it('a dry run shows every part, and fails if the cluster would reject', async () => {
   const plan = { ...DONE, id: 0, handOver: { ...HAND_OVER, target: 0 } };
   const cluster = answering({ plan, problems: [], later: LATER, refusals: ['node 3 has too little memory'] });
   expect(await runCommand(['shard', 'split', '1', '--into', '3', '--dry-run'], cluster)).toMatchObject({
@@ -64,7 +64,7 @@ it('a dry run shows every part, and fails if the cluster would refuse', async ()
   });
 });
 
-it('a split into three stops after an aborted plan, and says how far it got after a refusal', async () => {
+it('a three-way split stops after an aborted plan, and reports its progress after a rejection', async () => {
   const words = ['shard', 'split', '1', '--into', '3'];
   const aborted = answering({ plan: { ...DONE, state: 'aborted' }, problems: [], later: LATER });
   expect([(await runCommand(words, aborted)).code, aborted.planRequests.length]).toEqual([1, 1]);

@@ -1,4 +1,7 @@
-/** Commands that make or steer plans: their requests, what has to be confirmed, and how a plan is followed to its end. */
+/**
+ * Commands that create or control plans: their requests, what needs confirmation, and how a plan is followed to its
+ * end.
+ */
 import { describe, expect, it, vi } from 'vitest';
 
 import type { ControlFailure, PlanInfo } from '../../../src/ports/index.js';
@@ -13,7 +16,7 @@ import { runCommand } from '../../support/clients/command-line.js';
 
 const GONE: ControlFailure = { code: 'UNAVAILABLE', message: 'gone' };
 
-/** Answers a plan request with the first state, and each later question with the next one; the last is repeated. */
+/** Answers a plan request with the first state, and each later poll with the next one. The last state repeats. */
 function planned(...states: (PlanInfo | ControlFailure)[]): FakeCluster {
   let looks = 0;
   return new FakeCluster(({ method }) => {
@@ -55,7 +58,7 @@ describe('plan requests', () => {
     ['rebalance'],
     ['shard', 'migrate', '2', '--from', '1', '--to', '4'],
     ['shard', 'recover', '2', '--from', '5'],
-  ])('%s %s %s --dry-run only looks', async (...words) => {
+  ])('%s %s %s --dry-run changes nothing', async (...words) => {
     const cluster = planned(makePlan(0));
     const { code, out } = await runCommand(
       [...words.filter((word) => word !== undefined), '--dry-run'],
@@ -65,13 +68,13 @@ describe('plan requests', () => {
     expect(out).toContain('drain node 1: would have 1 move\n');
   });
 
-  it('tells the bytes and the time of what is only looked at', async () => {
+  it('shows the bytes and time of a dry run', async () => {
     const moves = [4000, 9000].map((leftMs, i) => makeMove(i + 1, { totalBytes: 5 << 20, leftMs }));
     const { out } = await runCommand(['rebalance', '--dry-run'], planned(makePlan(0, { moves })));
     expect(out).toContain('drain node 1: would have 2 moves, 10.0 MiB, about 9 s\n');
   });
 
-  it('says when nothing needs to be moved, and what can not be had', async () => {
+  it('reports when nothing needs to move, and what cannot be achieved', async () => {
     const cluster = new FakeCluster(() => ({ plan: null, problems: ['no node has the label zone=b'] }));
     const { code, out } = await runCommand(['rebalance'], cluster);
     expect([code, out]).toEqual([
@@ -88,7 +91,7 @@ describe('plan requests', () => {
     expect(JSON.parse((await runCommand([...words, '--json'], cluster)).out)).toMatchObject({ losses });
   });
 
-  it('says what an admitted node may do, since no plan tells it', async () => {
+  it('explains what an admitted node may do, since no plan shows it', async () => {
     const nothing = { plan: null, problems: [] };
     for (const action of ['add', 'undrain']) {
       const { out } = await runCommand(['node', action, '4'], new FakeCluster(() => nothing));
@@ -96,7 +99,7 @@ describe('plan requests', () => {
     }
   });
 
-  it('passes on a refusal with exit code 3', async () => {
+  it('passes on a rejection with exit code 3', async () => {
     const refusal = { code: 'REFUSED', message: '2 nodes would be left for 3 replicas' };
     const { code, out, err } = await runCommand(
       ['node', 'remove', '3', '--yes'],
@@ -149,7 +152,7 @@ describe('a plan that is followed', () => {
   });
   const moving = makePlan(7, { moves: [half] });
 
-  it('writes a line for each change where no line can be written over, and its end on standard output', async () => {
+  it('prints a line per change when it cannot overwrite lines, and the result on standard output', async () => {
     const { code, out, err } = await runCommand(['rebalance'], planned(makePlan(7), moving, moving, DONE));
     expect([code, out]).toEqual([0, 'plan 7 (drain node 1): done\n']);
     expect(err.split('\n')).toEqual([
@@ -159,7 +162,7 @@ describe('a plan that is followed', () => {
     ]);
   });
 
-  it('goes by its own pace while moves are planned, and forgets the rate of what has arrived', async () => {
+  it('estimates from its own pace while moves are planned, and drops the rate of finished moves', async () => {
     const sent = makeMove(1, { ...half, phase: 'cleaning', leftMs: 0, entriesBehind: 0 });
     const plans = [
       makePlan(7, { moves: [makeMove(1), makeMove(2)] }),
@@ -169,7 +172,7 @@ describe('a plan that is followed', () => {
     expect(err.split('\n')[1]).toMatch(/^plan 7 \[={10}-{10}\] 50%, 1 s left, 0 of 2 moves/);
   });
 
-  it('says so when what is left on a node has nowhere to go', async () => {
+  it("reports when a node's remaining replicas have nowhere to go", async () => {
     const full = makePlan(7, { moves: [{ ...half, phase: 'done' }] });
     const { err } = await runCommand(['rebalance', '--timeout', '30s'], planned(full));
     expect(err.split('\n')[0]).not.toContain('no node can take');
@@ -180,7 +183,7 @@ describe('a plan that is followed', () => {
     expect(stuck.err).toContain('] 0%, 0 of 0 moves, no node can take the remaining replicas of node 1 yet');
   });
 
-  it('writes over one line of a terminal, never wider than that', async () => {
+  it('overwrites one terminal line, and never exceeds its width', async () => {
     const shown: string[] = [];
     const tty = { columns: 40, showProgress: (line: string) => void shown.push(line) };
     const { code, err } = await runCommand(['rebalance'], planned(makePlan(7), moving, DONE), tty);
@@ -189,7 +192,7 @@ describe('a plan that is followed', () => {
     expect(shown.at(-1)).toBe('');
   });
 
-  it('ends with 1 when it was aborted, and prints JSON', async () => {
+  it('exits with 1 when it was aborted, and prints JSON', async () => {
     const { code, out } = await runCommand(
       ['rebalance', '--json'],
       planned(makePlan(7), { ...DONE, state: 'aborted' }),
@@ -197,11 +200,11 @@ describe('a plan that is followed', () => {
     expect([code, JSON.parse(out)]).toMatchObject([1, { plan: { id: 7, state: 'aborted' }, problems: [] }]);
   });
 
-  it('goes on alone after Ctrl-C, and after --timeout: exit code 4, and how to look', async () => {
+  it('continues in the background after Ctrl-C or --timeout, with exit code 4 and how to check on it', async () => {
     let listeners = 0;
     const interrupting = {
       onInterrupt: (listener: () => void) => {
-        if (++listeners === 2) listener(); // the first one is there while the plan is asked for
+        if (++listeners === 2) listener(); // the first listener is registered while the plan is requested
         return () => undefined;
       },
     };
@@ -213,7 +216,7 @@ describe('a plan that is followed', () => {
     for (const { err } of [interrupted, late]) expect(err).toContain('`quorate plan show 7`');
   });
 
-  it('outlives coordinators, but not a minute of silence', async () => {
+  it('survives coordinator changes, but not a minute without responses', async () => {
     expect((await runCommand(['rebalance'], planned(makePlan(7), GONE, GONE, DONE))).code).toBe(0);
     const silent = await runCommand(['rebalance'], planned(makePlan(7), GONE));
     expect([silent.code, silent.err]).toEqual([
@@ -222,7 +225,7 @@ describe('a plan that is followed', () => {
     ]);
   });
 
-  it('is seen to its end though the asked node is the one that goes', async () => {
+  it('is followed to its end even if the queried node is the one being removed', async () => {
     let looks = 0;
     const cluster = new FakeCluster(({ address, method }: Asked) => {
       if (method === 'manage') return { plan: makePlan(7), problems: [] };
@@ -241,7 +244,7 @@ describe('a plan that is followed', () => {
 });
 
 describe('several endpoints', () => {
-  it('the first that answers is asked, and nothing is asked twice', async () => {
+  it('the first that responds is used, and no request is sent twice', async () => {
     const cluster = new FakeCluster(({ address, method }) => {
       if (address === 'a:1') return GONE;
       if (method === 'status') return { clusterId: address === 'b:1' ? '' : 'c1' };
@@ -264,7 +267,7 @@ describe('several endpoints', () => {
     expect([none.code, none.err]).toEqual([5, expect.stringContaining('no response from a:1, b:1 (')]);
   });
 
-  it('E159 are the usual ones if none is given, and the first that answers counts', async () => {
+  it('E159 have defaults if none is given, and the first that responds is used', async () => {
     const clusters: Record<string, string> = { 'b:1': 'c1', 'c:1': 'c2' };
     const cluster = new FakeCluster(({ address, method }) => {
       if (clusters[address] === undefined) return GONE;

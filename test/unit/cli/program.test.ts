@@ -1,4 +1,4 @@
-/** The command line: what is passed on, what is refused with which exit code, what is printed. */
+/** The command line: what is passed on, what is rejected with which exit code, and what is printed. */
 import { describe, expect, it } from 'vitest';
 
 import type { ServerRequest } from '../../../src/cli/index.js';
@@ -36,7 +36,7 @@ const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', htt
 const CLUSTER = { clusterId: 'c1', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 };
 
 describe('usage', () => {
-  it('errors end with 2 and say what was expected', async () => {
+  it('errors exit with 2 and state what was expected', async () => {
     expect(await run(['sevrer'])).toMatchObject({
       code: 2,
       err: expect.stringContaining("unknown command 'sevrer'"),
@@ -61,7 +61,7 @@ describe('usage', () => {
     expect((await run([])).code).toBe(2);
   });
 
-  it('version and help end with 0', async () => {
+  it('version and help exit with 0', async () => {
     expect(await run(['--version'])).toMatchObject({ code: 0, out: '1.2.3\n' });
     const help = await run(['server', '--help']);
     expect(help.code).toBe(0);
@@ -82,12 +82,12 @@ describe('help', () => {
     expect((await run(['help'])).out).toContain('Exit codes: 0 success');
   });
 
-  it('is named behind a usage error, of the command that was meant', async () => {
+  it('for the intended command is suggested after a usage error', async () => {
     expect((await run(['node', 'drain'])).err).toContain('next: run `quorate node drain --help`');
     expect((await run(['sevrer'])).err).toContain('next: `quorate --help`');
   });
 
-  it('comes soon: next to nothing is loaded for the list of commands, and no schema for flags of a server', () => {
+  it('is fast: the command list loads almost nothing, and server flags load no schema', () => {
     const list = graphOf('src/quorate.ts', false);
     const outside = [...list].filter((name) => !name.startsWith('src/cli/'));
     expect(outside.sort()).toEqual(['commander', 'src/base/addresses/index.ts', 'src/quorate.ts']);
@@ -137,7 +137,7 @@ describe('listeners of a server', () => {
 });
 
 describe('init', () => {
-  it('asks the endpoint and prints the cluster', async () => {
+  it('queries the endpoint and prints the cluster', async () => {
     const ran = await run(
       ['init', '--endpoint', 'h:1', '--shards', '4', '--replicas', '1', '--wait', '2s', '--allow-fewer'],
       { response: CLUSTER },
@@ -159,7 +159,7 @@ describe('init', () => {
     expect(JSON.parse(ran.out)).toEqual(CLUSTER);
   });
 
-  it('tells a refusal by its exit code, and what to do next', async () => {
+  it('reports a rejection with its exit code and the next step', async () => {
     const ran = await run(['init'], {
       failure: { code: 'ALREADY_INITIALISED', message: 'h:1 is part of cluster c1' },
     });

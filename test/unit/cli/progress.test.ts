@@ -1,4 +1,4 @@
-/** Progress of commands that take long: what is printed, and where. */
+/** The progress output of long-running commands: what is printed, and where. */
 import { expect, it } from 'vitest';
 
 import type { ControlClient } from '../../../src/ports/index.js';
@@ -8,14 +8,14 @@ import { runCommand, type RanCommand } from '../../support/clients/command-line.
 const SHARDS = { json: JSON.stringify({ shards: [{ id: 1 }, { id: 2 }, { id: 3 }] }) };
 const FOUNDED = { clusterId: 'c1', shards: 1, replicas: 3, nodes: [] };
 
-/** Each answer takes so long, on a clock of its own. */
+/** Each response takes `tookMs` on a fake clock. */
 function run(words: string, tookMs: number, more: Partial<Tty> = {}): Promise<RanCommand> {
   let nowMs = 0;
   const sleepers: { atMs: number; wake: () => void }[] = [];
   const sleep = (ms: number): Promise<void> =>
     new Promise((resolve) => {
       sleepers.push({ atMs: nowMs + ms, wake: resolve });
-      // Whoever wakes first moves the clock, once all others had their turn to go to sleep.
+      // The first sleeper to wake advances the clock, once all others have had a chance to sleep.
       setImmediate(() => {
         const [next] = sleepers.sort((a, b) => a.atMs - b.atMs).splice(0, 1);
         nowMs = Math.max(nowMs, next?.atMs ?? 0);
@@ -34,7 +34,7 @@ function run(words: string, tookMs: number, more: Partial<Tty> = {}): Promise<Ra
 }
 
 it.each(['verify', 'checkpoint'])(
-  'shard %s all tells which shard it is at, and the time left',
+  'shard %s all shows the current shard and the time left',
   async (command) => {
     expect((await run(`shard ${command} all`, 10_000)).err).toBe(
       'shard 1 of 3\nshard 2 of 3, 20 s left\nshard 3 of 3, 10 s left\n',
@@ -45,14 +45,14 @@ it.each(['verify', 'checkpoint'])(
   },
 );
 
-it('init tells how long it still waits for nodes', async () => {
+it('init shows how much longer it will wait for nodes', async () => {
   expect((await run('init', 10_000)).err).toBe(
     'creating the cluster, waiting up to 29 s for 3 nodes to start\n',
   );
   expect((await run('init', 100)).err).toBe('');
 });
 
-/** Nobody listens until `hereAtMs`. */
+/** No server listens until `hereAtMs`. */
 async function initBefore(hereAtMs: number, ...words: string[]): Promise<RanCommand & { waitsMs: number[] }> {
   let nowMs = 0;
   const waitsMs: number[] = [];
@@ -71,7 +71,7 @@ async function initBefore(hereAtMs: number, ...words: string[]): Promise<RanComm
   return { ...ran, waitsMs };
 }
 
-it('E160 init waits for servers that are just being started, within the time that it was given', async () => {
+it('E160 init waits for servers that are still starting, within its timeout', async () => {
   const soon = await initBefore(20_000, '--wait', '60s');
   expect([soon.code, soon.out]).toEqual([0, expect.stringContaining('cluster c1')]);
   expect(soon.err).toMatch(
@@ -87,7 +87,7 @@ it('E160 init waits for servers that are just being started, within the time tha
   expect((await initBefore(1, '--wait', '0s')).waitsMs).toEqual([0]);
 });
 
-it('a terminal gets one line that is written over, and is gone before an answer is printed', async () => {
+it('a terminal gets one line that is overwritten, and is cleared before the result is printed', async () => {
   const shown: string[] = [];
   const ran = await run('shard verify all --json', 2_500, {
     columns: 20,

@@ -1,4 +1,4 @@
-/** The version that a node says of itself is the package's. */
+/** The version that a node reports is the package's version. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 

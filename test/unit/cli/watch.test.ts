@@ -1,4 +1,6 @@
-/** `--watch` and `top`, Ctrl-C while the cluster is at work, readers that go away, and endpoints of two clusters. */
+/**
+ * `--watch` and `top`, Ctrl-C during a cluster operation, readers that close the pipe, and endpoints of two clusters.
+ */
 import { describe, expect, it } from 'vitest';
 
 import { describeLoads, loadOf } from '../../../src/cli/commands/top.js';
@@ -6,7 +8,7 @@ import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
-/** A reader that goes away after so many looks. */
+/** A reader that closes after this many refreshes. */
 function readerOf(looks: number): () => boolean {
   return () => looks-- > 0;
 }
@@ -25,7 +27,7 @@ describe('--watch', () => {
     expect(JSON.parse(lines[2] ?? '')).toMatchObject({ clusterId: 'c1', troubles: [] });
   });
 
-  it('draws over the last look on a terminal, and keeps that while no answer comes', async () => {
+  it('redraws the screen on a terminal, and keeps the last output while there is no response', async () => {
     let asked = 0;
     const control = new FakeCluster(() =>
       asked++ === 1 ? { code: 'UNAVAILABLE', message: 'gone' } : { ...makeCluster(), plans: [] },
@@ -42,12 +44,12 @@ describe('--watch', () => {
     expect(drawn).toEqual([['no plans'], ['no response: gone', 'no plans'], ['no plans']]);
   });
 
-  it('fails at once when the first look does', async () => {
+  it('fails immediately if the first refresh fails', async () => {
     const control = new FakeCluster(() => ({ code: 'UNAVAILABLE', message: 'gone' }));
     expect((await runCommand(['plan', 'list', '--watch'], control)).code).toBe(5);
   });
 
-  it('ends well by Ctrl-C, also while it waits for an answer', async () => {
+  it('exits cleanly on Ctrl-C, even while it waits for a response', async () => {
     const deaf = { call: () => undefined };
     const onInterrupt = (listener: () => void): (() => void) => {
       queueMicrotask(listener);
@@ -61,7 +63,7 @@ describe('Ctrl-C', () => {
   it.each([
     ['verify', 'finish the comparison'],
     ['checkpoint', 'finish the checkpoints'],
-  ])('in shard %s says what goes on without it', async (command, what) => {
+  ])('in shard %s reports what continues in the background', async (command, what) => {
     const deaf = { call: () => undefined };
     let isForgotten = false;
     const onInterrupt = (listener: () => void): (() => void) => {
@@ -76,12 +78,12 @@ describe('Ctrl-C', () => {
   });
 });
 
-describe('Ctrl-C while the cluster is asked to change something', () => {
+describe('Ctrl-C during a request that changes the cluster', () => {
   it.each([
     ['init', 'creates the cluster once there are enough'],
     ['rebalance', 'may still carry out the request'],
     ['shard transfer 5', 'may still carry out the request'],
-  ])('in %s says what may become of it', async (words, what) => {
+  ])('in %s reports the possible outcome', async (words, what) => {
     const deaf = { call: () => undefined };
     const onInterrupt = (listener: () => void): (() => void) => {
       queueMicrotask(listener);
@@ -95,7 +97,7 @@ describe('Ctrl-C while the cluster is asked to change something', () => {
 });
 
 describe('an endpoint', () => {
-  it('that answers late has changed nothing when it was only asked to tell', async () => {
+  it('that responds late to a read-only request has changed nothing', async () => {
     const late = (words: string[]): ReturnType<typeof runCommand> =>
       runCommand(words, new FakeCluster(() => ({ code: 'UNAVAILABLE', message: 'late', isTimeout: true })));
     const looked = await late(['node', 'list']);
@@ -103,7 +105,7 @@ describe('an endpoint', () => {
     expect((await late(['node', 'undrain', '1'])).err).toContain('may still have taken effect; check');
   });
 
-  it('that is of another cluster from one answer to the next is not believed', async () => {
+  it('that switches clusters between two responses is not trusted', async () => {
     let looks = 0;
     const control = new FakeCluster(() =>
       makeCluster({ clusterId: looks++ === 0 ? 'c1' : 'c2', plans: [makePlan(7)] }),
@@ -123,7 +125,7 @@ describe('a narrow terminal', () => {
     expect(lines).toContain('! node 3 (n3:1) is not responding; it has 2 replicas');
   });
 
-  it('gets sentences broken where looks are drawn over each other', async () => {
+  it('gets wrapped sentences when the screen is redrawn', async () => {
     const drawn: string[] = [];
     const tty = { width: 30, screen: { draw: (lines: readonly string[]) => void drawn.push(...lines) } };
     await runCommand(['status', '--watch'], new FakeCluster(() => cluster), tty, {
@@ -142,7 +144,7 @@ describe('several endpoints', () => {
       method === 'status' ? { clusterId: clusters[address] } : makeCluster(),
     );
 
-  it('of different clusters are refused by name, and nothing is done', async () => {
+  it('of different clusters are rejected by name, and nothing is done', async () => {
     const asked = control();
     const { code, err } = await runCommand(['node', 'undrain', '1', '--endpoint', 'c:1,a:1,b:1'], asked);
     expect(code).toBe(3);
@@ -150,7 +152,7 @@ describe('several endpoints', () => {
     expect(asked.planRequests).toEqual([]);
   });
 
-  it('of one cluster are asked in their order, those that wait for one last', async () => {
+  it('of one cluster are queried in order, with nodes that wait for a cluster last', async () => {
     const asked = control();
     expect((await runCommand(['node', 'list', '--endpoint', 'c:1,d:1,a:1'], asked)).code).toBe(0);
     expect(asked.asked.at(-1)).toMatchObject({ address: 'd:1', method: 'cluster' });
@@ -172,7 +174,7 @@ describe('top', () => {
       ].join('\n'),
     );
 
-  it('tells of the time between two pages alone', () => {
+  it('covers only the time between two pages', () => {
     const before = { atMs: 1000, metrics: page(1000, 0) };
     const load = loadOf(1, before, { atMs: 3000, metrics: page(1200, 150) });
     expect(load).toMatchObject({ operationsPerSecond: 100, p50Ms: 1, p99Ms: 10, leaders: 2, lagEntries: 9 });
@@ -187,7 +189,7 @@ describe('top', () => {
     expect(lines[2]).toMatch(/^2 +no response/);
   });
 
-  it('prints a look a second', async () => {
+  it('refreshes once per second', async () => {
     const control = new FakeCluster(() =>
       makeCluster({ nodes: [makeNode(1), makeNode(2, { isAlive: false })] }),
     );

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
-it('a signal of many calls has one listener, which cancels them all', async () => {
+it('a signal shared by many calls has one listener, which cancels them all', async () => {
   const world = new ClientWorld();
   const client = await world.client();
   for (const node of world.cluster.nodes) node.holds = true;

@@ -1,4 +1,4 @@
-/** Goal: reads that any replica may answer go to replicas, keep away from the other calls, and end at the leader. */
+/** Any-replica reads go to replicas, stay separate from other calls, and fall back to the leader. */
 import { describe, expect, it } from 'vitest';
 import { Consistency } from '../../../src/codec/cache/index.js';
 import { slotOfKey } from '../../../src/base/index.js';
@@ -12,8 +12,8 @@ const KEY = ((): string => {
   }
 })();
 
-describe('reads that any replica may answer', () => {
-  it('E8 go to a node with a replica that does not lead, and stay there', async () => {
+describe('any-replica reads', () => {
+  it('E8 go to a node with a follower replica, and stay there', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     for (let i = 0; i < 5; i++) {
@@ -25,7 +25,7 @@ describe('reads that any replica may answer', () => {
     expect(counts[0]).toBe(0);
   });
 
-  it('say how old they may be, each bound in a message of its own', async () => {
+  it('send their staleness bound, with a separate message for each bound', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     outcomeOf(client.get(KEY, { consistency: 'stale', maxStaleness: '5s' }));
@@ -42,7 +42,7 @@ describe('reads that any replica may answer', () => {
     ]);
   });
 
-  it('do not wait for writes under way, nor hold them back', async () => {
+  it('neither wait for in-flight writes nor delay them', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     world.cluster.node(1).holds = true;
@@ -55,7 +55,7 @@ describe('reads that any replica may answer', () => {
     expect(write.state).toBe('ok');
   });
 
-  it('go to the leader when a replica can’t keep the bound', async () => {
+  it("go to the leader when a replica can't meet the bound", async () => {
     const world = new ClientWorld();
     const client = await world.client();
     for (const id of [2, 3]) world.cluster.node(id).refuse = () => ({ reason: 'TOO_STALE' });
@@ -83,7 +83,7 @@ describe('reads that any replica may answer', () => {
     expect(world.cluster.node(1).keysSeen()).toContain(KEY);
   });
 
-  it('follow their keys when the map gives them to other shards', async () => {
+  it('follow their keys when the map assigns them to other shards', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     outcomeOf(client.get(KEY, { consistency: 'follower' }));
@@ -97,7 +97,7 @@ describe('reads that any replica may answer', () => {
     expect(world.cluster.node(2).keysSeen()).toContain(KEY);
   });
 
-  it('take maxStaleness with stale alone, and only a duration', async () => {
+  it('accept maxStaleness only with stale consistency, and only as a duration', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     const wrong = [

@@ -1,4 +1,4 @@
-/** Calls for many keys: taken whole, sent as the nodes answer, each item with the time it needs, and what a failure shows. */
+/** Multi-key calls: admission as a whole, pacing by the nodes' responses, per-item deadlines, and error reporting. */
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
@@ -20,8 +20,8 @@ function entries(count: number): [string, string][] {
   return Array.from({ length: count }, (_, i) => [`key:${i}`, String(i)]);
 }
 
-describe('a call for many keys', () => {
-  it('E163 of more items than calls may wait is taken whole, and leaves room for single calls', async () => {
+describe('a multi-key call', () => {
+  it('E163 is accepted whole even above the pending call limit, and leaves capacity for single calls', async () => {
     const { world, client } = await oneShard({ sessions: true });
     const many = outcomeOf(client.setMany(entries(140_000)));
     const single = outcomeOf(client.set('single', 'v'));
@@ -43,7 +43,7 @@ describe('a call for many keys', () => {
     expect(world.cluster.store.get('key:19999')?.value).toBe('later');
   });
 
-  it('E163 also takes effect before a later call for many keys, and keeps the order of a key that it has twice', async () => {
+  it('E163 also takes effect before a later multi-key call, and keeps the order of a duplicate key', async () => {
     const { world, client } = await oneShard();
     const first = outcomeOf(client.setMany([...entries(20_000), ['key:19998', 'again']]));
     const second = outcomeOf(client.setMany([['key:19999', 'later']]));
@@ -53,7 +53,7 @@ describe('a call for many keys', () => {
     expect(world.cluster.store.get('key:19999')?.value).toBe('later');
   });
 
-  it('E163 submits the waiting items of each key of a later transaction, and all of them before a clearing', () => {
+  it('E163 submits the waiting items for each key of a later transaction, and all items before a clear', () => {
     const keys = entries(20_000).map(([key]) => key);
     const submitted = new Set<string>();
     const ignore = (): void => undefined;
@@ -83,7 +83,7 @@ describe('a call for many keys', () => {
     expect(submitted.size).toBe(keys.length);
   });
 
-  it('sends nothing if its last item is wrong, and writes objects as they were at the call', async () => {
+  it('sends nothing if its last item is invalid, and writes objects as they were at call time', async () => {
     const { world, client } = await oneShard();
     const wrong = outcomeOf(client.setMany([...entries(20_000), ['last', new WeakMap()]]));
     await world.run(20);
@@ -104,7 +104,7 @@ describe('a call for many keys', () => {
     expect(keys.indexOf('single')).toBeLessThan(17_000);
   });
 
-  it('ends with its signal, and when the client is closed, also for the items that wait for their turn', async () => {
+  it('is canceled by its signal or by closing the client, including its queued items', async () => {
     const { world, client } = await oneShard();
     const controller = new AbortController();
     const aborted = outcomeOf(client.setMany(entries(20_000), { signal: controller.signal }));
@@ -117,7 +117,7 @@ describe('a call for many keys', () => {
     expect(world.cluster.applied).toEqual([]);
   });
 
-  it('has no more on its way than a node takes, and the rest has no unknown outcome', async () => {
+  it('has no more items in flight than a node accepts, so the rest have a known outcome', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const many = outcomeOf(client.setMany(entries(20_000)));
@@ -131,7 +131,7 @@ describe('a call for many keys', () => {
     expect(codes.filter((code) => code === 'DEADLINE_EXCEEDED')).toHaveLength(20_000 - unknown);
   });
 
-  it('goes on past its deadline for as long as it is answered, unless it said that deadline itself', async () => {
+  it('continues past the default deadline while responses arrive, but not past an explicit deadline', async () => {
     const { world, client } = await oneShard({ deadline: '1s' });
     const node = world.cluster.node(1);
     node.holds = true;
@@ -146,7 +146,7 @@ describe('a call for many keys', () => {
     expect(many.state).toBe('ok');
     expect(steps).toBeGreaterThan(2);
     expect(bounded.code).toBe('DEADLINE_EXCEEDED');
-    // What is never answered ends the call, a deadline after the last answer.
+    // Without responses, the call fails one deadline after the last response.
     const stuck = outcomeOf(client.setMany(entries(10)));
     await world.run(990);
     expect(stuck.state).toBe('pending');
@@ -154,7 +154,7 @@ describe('a call for many keys', () => {
     expect(stuck.code).toBe('OUTCOME_UNKNOWN');
   });
 
-  it('writes all items of the other shards while one does not answer', async () => {
+  it('writes all items of the other shards while one shard is unresponsive', async () => {
     const world = new ClientWorld();
     world.cluster.map = world.cluster.mapOf(1, 2, [1, 2]);
     const client = await world.client();
@@ -181,7 +181,7 @@ describe('a call for many keys', () => {
     expect([many.state, opened]).toEqual(['ok', []]);
   });
 
-  it('is refused when others hold as much as they may', async () => {
+  it('is rejected when other calls have used up the limit', async () => {
     const { world, client } = await oneShard({ pendingCountMax: 10 });
     const first = outcomeOf(client.setMany(entries(20)));
     const second = outcomeOf(client.setMany(entries(2)));
@@ -192,7 +192,7 @@ describe('a call for many keys', () => {
     expect(third.state).toBe('ok');
   });
 
-  it('E162 asks for no more large values at a time than there is room for', async () => {
+  it('E162 requests no more large values at a time than fit in memory', async () => {
     const { world, client } = await oneShard();
     const value = 'v'.repeat(100_000);
     const keys = Array.from({ length: 600 }, (_, i) => `large:${i}`);
@@ -200,7 +200,7 @@ describe('a call for many keys', () => {
     const first = outcomeOf(client.getMany(keys.slice(0, 100)));
     await world.run(20);
     expect(first.state).toBe('ok');
-    // Answers take a millisecond, so what is asked within one is under way together.
+    // Responses take a millisecond, so requests made in the same millisecond are in flight together.
     let asked = 0;
     let askedMax = 0;
     world.cluster.node(1).refuse = () => {
@@ -217,8 +217,8 @@ describe('a call for many keys', () => {
   });
 });
 
-describe('the error of a call for many keys', () => {
-  it('is a few lines in a log, and has the result of each item', async () => {
+describe('the error of a multi-key call', () => {
+  it("takes only a few log lines, and has each item's result", async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = ({ key }) => {
       if (key.endsWith('7')) return { reason: 'TOO_LARGE' };

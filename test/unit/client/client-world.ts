@@ -1,6 +1,7 @@
 /**
- * A client, without sessions and breakers unless a test says so, over a made-up cluster, in virtual time: nodes that answer from one table, or refuse, hold their answers,
- * fall silent or break their streams when a test says so. Every message takes one millisecond each way.
+ * A client on a fake cluster, in virtual time. Sessions and breakers are off unless a test enables them. Nodes respond
+ * from one table. A test can make them reject requests, hold responses, go silent or break their streams. Every message
+ * takes one millisecond each way.
  */
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { encodeUtf8, ERROR_REASONS } from '../../../src/base/index.js';
@@ -31,7 +32,7 @@ export interface SeenOperation {
   readonly condition: number;
   readonly withMeta: boolean;
   readonly expiryMs: number;
-  /** Which message to this node it came with, from 0. */
+  /** The zero-based index of the message that carried the operation to this node. */
   readonly message: number;
   readonly deadlineMs: number;
   readonly consistency: number;
@@ -79,11 +80,11 @@ class FakeStream {
 
 export class FakeNode {
   isUp = true;
-  /** Takes connections and operations, and says nothing. */
+  /** Accepts connections and operations but never responds. */
   isSilent = false;
-  /** Answers are kept until `release`. */
+  /** Responses are held until `release`. */
   holds = false;
-  /** `write` says that the stream is full. */
+  /** `write` reports that the stream is full. */
   isFull = false;
   mapVersion = 0;
   refuse: (operation: SeenOperation) => Refusal | null = () => null;
@@ -139,7 +140,7 @@ export class FakeNode {
     else answer();
   }
 
-  /** Runs what was held, and holds no more. */
+  /** Runs the held operations and stops holding new ones. */
   release(): void {
     this.holds = false;
     for (const answer of this.held.splice(0)) answer();
@@ -187,15 +188,15 @@ export class FakeCluster {
   readonly applied: SeenOperation[] = [];
   map: MapMessage;
   private version = 0;
-  /** Further addresses at which nodes can be reached, which the map does not tell. */
+  /** Additional node addresses that aren't in the map. */
   readonly outsideAddresses = new Map<string, FakeNode>();
-  /** What becomes of a connection to an address of the map: it stands, is refused, or nothing is ever heard of it. */
+  /** Whether a connection to an address in the map succeeds, is refused, or hangs. */
   advertised: 'reachable' | 'refused' | 'lost' = 'reachable';
   /** Whether sessions are granted. */
   grants = true;
   lifetimeMs = 600_000;
   granted = 0;
-  /** By session and sequence: what was answered, as a way to say it again. */
+  /** Functions that replay earlier responses, by session and sequence number. */
   private readonly answered = new Map<string, (writer: PipelineResponseWriter, id: number) => void>();
 
   constructor(
@@ -231,7 +232,7 @@ export class FakeCluster {
     };
   }
 
-  /** Tells every watcher. */
+  /** Notifies every watcher. */
   publish(map: MapMessage): void {
     this.map = map;
     for (const node of this.nodes) {
@@ -247,7 +248,7 @@ export class FakeCluster {
     return { session: ++this.granted, grantedMs: 1, lifetimeMs: this.lifetimeMs, routingVersion: 0 };
   }
 
-  /** As a shard does: what comes again in its session gets its answer again. */
+  /** Like a shard, replays the response to an operation that is retried in its session. */
   applyOnce(writer: PipelineResponseWriter, operation: SeenOperation): void {
     const known = this.answered.get(operation.session);
     if (known !== undefined) return known(writer, operation.id);
@@ -380,7 +381,7 @@ export class FakeCluster {
   }
 }
 
-/** What became of a promise so far. */
+/** The current state of a promise. */
 export class Outcome<T> {
   state: 'pending' | 'ok' | 'failed' = 'pending';
   value: T | undefined;
@@ -399,7 +400,7 @@ export class Outcome<T> {
     );
   }
 
-  /** Code of the error; the state when there is none. */
+  /** The error code, or the state if there is no error. */
   get code(): string {
     return this.state === 'failed' ? String((this.error as { code?: unknown }).code) : this.state;
   }
@@ -436,14 +437,14 @@ export class ClientWorld {
     return outcome.value;
   }
 
-  /** Lets virtual time pass, and then every promise that is settled be seen. */
+  /** Advances virtual time, then lets the handlers of settled promises run. */
   async run(ms: number): Promise<void> {
     this.world.run(ms);
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
 
-/** Follows a promise. */
+/** Tracks a promise's state. */
 export function outcomeOf<T>(promise: Promise<T>): Outcome<T> {
   return new Outcome(promise);
 }

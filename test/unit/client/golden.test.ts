@@ -1,4 +1,4 @@
-/** What the SDK stores is shared by clients of all versions, so its bytes and the names of its keys must stay. */
+/** Clients of all versions share what the SDK stores, so its bytes and key names must not change. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 

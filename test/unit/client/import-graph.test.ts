@@ -1,6 +1,4 @@
-/**
- * What `quorate/client` brings along when it is loaded: the SDK's own folders and a few npm packages.
- */
+/** Loading `quorate/client` imports only the SDK's own folders and a few npm packages. */
 import { describe, expect, it } from 'vitest';
 
 import { graphOf } from '../../support/runner/import-graph.js';
@@ -22,16 +20,16 @@ function strangersOf(graph: Set<string>): string[] {
 }
 
 describe('the import graph of the SDK', () => {
-  it('holds nothing of the server', () => {
+  it('contains no server code', () => {
     const graph = graphOf('src/sdk.ts');
     expect(strangersOf(graph)).toEqual([]);
-    // It was followed to its ends.
+    // The walk reached the leaves of the graph.
     for (const name of ['src/base/protobuf/wire-writer.ts', 'src/base/ids.ts', '@grpc/grpc-js']) {
       expect(graph).toContain(name);
     }
   });
 
-  it('is judged by a walk that finds a server where there is one', () => {
+  it('is checked by a walk that does detect server code', () => {
     const strangers = strangersOf(graphOf('src/roots/server.ts'));
     for (const name of ['src/node/create-node.ts', 'src/adapters/disk/level-store.ts', 'classic-level']) {
       expect(strangers).toContain(name);

@@ -1,4 +1,4 @@
-/** Deadlines, cancellation, limits and the end: every call is settled, and nothing is kept. */
+/** Deadlines, cancellation, limits and closing: every call is settled, and nothing leaks. */
 import { describe, expect, it } from 'vitest';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
@@ -29,7 +29,7 @@ describe('deadlines', () => {
     expect(client.pendingCount).toBe(0);
   });
 
-  it('of each call counts for itself', async () => {
+  it('apply to each call separately', async () => {
     const { world, client } = await oneShard();
     for (const node of world.cluster.nodes) node.isSilent = true;
     const slow = outcomeOf(client.get('a', { deadline: 3000 }));
@@ -40,7 +40,7 @@ describe('deadlines', () => {
     expect(slow.code).toBe('DEADLINE_EXCEEDED');
   });
 
-  it('of the connection are those of its calls unless they say otherwise', async () => {
+  it("default to the connection's deadline", async () => {
     const { world, client } = await oneShard({ deadline: '1s' });
     for (const node of world.cluster.nodes) node.crash();
     const outcome = outcomeOf(client.get('k'));
@@ -77,7 +77,7 @@ describe('cancellation', () => {
     expect(after.state).toBe('ok');
   });
 
-  it('leaves no listener behind at the signal of a call that was answered', async () => {
+  it('removes its signal listener once a call is answered', async () => {
     const { world, client } = await oneShard();
     let listeners = 0;
     const signal = {
@@ -94,7 +94,7 @@ describe('cancellation', () => {
 });
 
 describe('limits', () => {
-  it('refuse a call over their number at once, and take calls again after answers', async () => {
+  it('reject a call above the count limit immediately, and accept calls again after responses', async () => {
     const { world, client } = await oneShard({ pendingCountMax: 3 });
     const outcomes = ['a', 'b', 'c', 'd'].map((key) => outcomeOf(client.set(key, 'v')));
     await world.run(0);
@@ -106,7 +106,7 @@ describe('limits', () => {
     expect(world.cluster.node(1).keysSeen()).toEqual(['a', 'b', 'c', 'e']);
   });
 
-  it('refuse a call over their bytes at once', async () => {
+  it('reject a call above the byte limit immediately', async () => {
     const { world, client } = await oneShard({ pendingBytesMax: 10_000 });
     const outcomes = [6000, 6000, 1000].map((bytes) => outcomeOf(client.set('k', new Uint8Array(bytes))));
     await world.run(20);
@@ -114,7 +114,7 @@ describe('limits', () => {
     expect(outcomes[1]?.error).toMatchObject({ retry: 'backoff' });
   });
 
-  it('refuse what fits no message', async () => {
+  it('reject an operation that is too large for a message', async () => {
     const { world, client } = await oneShard();
     const outcome = outcomeOf(client.set('k', new Uint8Array(16 * 1024 * 1024)));
     await world.run(20);
@@ -134,7 +134,7 @@ describe('limits', () => {
 });
 
 describe('close', () => {
-  it('settles what is unanswered, by what may have become of it, and takes nothing more', async () => {
+  it('settles unanswered calls according to their possible outcome, and accepts no more', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const write = outcomeOf(client.set('a', 'v'));

@@ -1,4 +1,4 @@
-/** Operations on one key take effect in the order of the calls, whatever is refused, lost or redirected. */
+/** Operations on one key take effect in call order, despite rejections, losses and redirects. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ErrorReason } from '../../../src/base/index.js';
@@ -14,7 +14,7 @@ async function oneShard(seed = 1): Promise<ClientWorld> {
 }
 
 describe('order', () => {
-  it('later operations of a shard wait behind a refused one', async () => {
+  it('later operations on a shard wait behind a rejected one', async () => {
     const world = await oneShard();
     const client = await world.client();
     let refused = 0;
@@ -29,7 +29,7 @@ describe('order', () => {
     expect(world.cluster.applied.map(({ value }) => value)).toEqual(['1', '2']);
   });
 
-  it('a refused write is not repeated behind a later one of its key that was answered', async () => {
+  it('a rejected write is not retried after a later write to its key was answered', async () => {
     const world = await oneShard();
     const client = await world.client();
     let refused = 0;
@@ -43,7 +43,7 @@ describe('order', () => {
     expect(world.cluster.store.get('k')?.value).toBe('2');
   });
 
-  it('a refused write is not repeated behind a transaction that has its key in second place', async () => {
+  it('a rejected write is not retried after a transaction that has it as its second key', async () => {
     const world = await oneShard();
     const client = await world.client();
     let refused = 0;
@@ -56,7 +56,7 @@ describe('order', () => {
     expect([first.code, world.cluster.node(1).keysSeen()]).toEqual(['OVERLOADED', ['b', 'a']]);
   });
 
-  it('what is new waits while something refused waits for what is on its way', async () => {
+  it('new operations wait while a rejected one waits for in-flight operations', async () => {
     const world = await oneShard();
     const client = await world.client();
     const node = world.cluster.node(1);
@@ -77,7 +77,7 @@ describe('order', () => {
     expect(world.cluster.applied.map(({ key }) => key)).toEqual(['held', 'a', 'b']);
   });
 
-  it('a refused write on another key is repeated', async () => {
+  it('a rejected write to another key is retried', async () => {
     const world = await oneShard();
     const client = await world.client();
     let refused = 0;
@@ -89,7 +89,7 @@ describe('order', () => {
     expect([first.state, second.state]).toEqual(['ok', 'ok']);
   });
 
-  it('E107 a get called after a set sees it or a later value, through a change of leader', async () => {
+  it('E107 a get called after a set sees that value or a later one, across a leader change', async () => {
     const world = await oneShard();
     const client = await world.client();
     outcomeOf(client.set('k', '0'));
@@ -101,14 +101,14 @@ describe('order', () => {
     await world.run(5);
     const read = outcomeOf(client.get('k', { as: 'string' }));
     await world.run(50);
-    // Node 2 leads now, but the write is on its way through node 1.
+    // Node 2 leads now, but the write is still in flight through node 1.
     expect([read.state, world.cluster.node(2).seen.length]).toEqual(['pending', 0]);
     world.cluster.node(1).release();
     await world.run(20);
     expect([write.state, read.value]).toEqual(['ok', '1']);
   });
 
-  it('of writes of a key that succeed the last call wins, under refusals, broken streams and new leaders', async () => {
+  it('the last successful write to a key wins, despite rejections, broken streams and leader changes', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer({ min: 1, max: 0x7fffffff }), async (seed) => {
         const world = await oneShard(seed);
@@ -140,14 +140,14 @@ describe('order', () => {
         for (const [key, list] of writes.entries()) {
           expect(list.every(({ state }) => state !== 'pending')).toBe(true);
           const isOk = (value: string): boolean => list[Number(value)]?.state === 'ok';
-          // In the order in which they took effect, those that succeeded are in the order of the calls, once each.
+          // The successful writes took effect in call order, once each.
           const order = world.cluster.applied
             .filter((operation) => operation.key === `key-${key}`)
             .map(({ value }) => Number(value));
           const succeeded = order.filter((number) => isOk(String(number)));
           expect(succeeded).toEqual([...new Set(succeeded)].sort((a, b) => a - b));
           expect(succeeded).toHaveLength(list.filter(({ state }) => state === 'ok').length);
-          // What was refused for good took no effect.
+          // Permanently rejected writes had no effect.
           for (const number of order) {
             expect(['ok', 'OUTCOME_UNKNOWN']).toContain(list[number]?.code);
           }

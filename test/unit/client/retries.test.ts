@@ -1,4 +1,4 @@
-/** What the client repeats by itself, what it never does, and what its caller is told. */
+/** What the client retries automatically, what it never retries, and what it reports to the caller. */
 import { describe, expect, it } from 'vitest';
 import type { ErrorReason } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
@@ -15,15 +15,15 @@ function seenOfAll(world: ClientWorld): number {
   return world.cluster.nodes.reduce((sum, { seen }) => sum + seen.length, 0);
 }
 
-/** Refuses the first `times` operations with the reason. */
+/** Rejects the first `times` operations with `reason`. */
 function refuseFirst(times: number, reason: ErrorReason, leaderNode = 0) {
   let left = times;
   return () => (left-- > 0 ? { reason, leaderNode } : null);
 }
 
-describe('definite refusals', () => {
+describe('definite rejections', () => {
   it.each(['SHARD_LEADER_UNKNOWN', 'OVERLOADED', 'NOT_LEADER', 'STALE_MAP', 'DISK_FULL'] as const)(
-    'E69 %s is repeated until it is taken, and applies once',
+    'E69 %s is retried until it is accepted, and is applied once',
     async (reason) => {
       const { world, client } = await oneShard();
       world.cluster.node(1).refuse = refuseFirst(3, reason);
@@ -37,7 +37,7 @@ describe('definite refusals', () => {
     },
   );
 
-  it('goes at once where a redirection points', async () => {
+  it('follows a redirect immediately', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = () => ({ reason: 'NOT_LEADER', leaderNode: 2 });
     const outcome = outcomeOf(client.set('k', 'v'));
@@ -61,7 +61,7 @@ describe('definite refusals', () => {
     expect(outcome.state).toBe('ok');
   });
 
-  it('waits longer and longer between attempts', async () => {
+  it('backs off between attempts', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = () => ({ reason: 'OVERLOADED' });
     outcomeOf(client.set('k', 'v'));
@@ -74,7 +74,7 @@ describe('definite refusals', () => {
     expect(late).toBeLessThan(18);
   });
 
-  it('ends at the deadline with DEADLINE_EXCEEDED that tells the last refusal', async () => {
+  it('fails at the deadline with a DEADLINE_EXCEEDED that names the last rejection', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = () => ({ reason: 'DISK_FULL' });
     const outcome = outcomeOf(client.set('k', 'v', { deadline: '1s' }));
@@ -87,7 +87,7 @@ describe('definite refusals', () => {
   });
 
   it.each(['NOT_A_NUMBER', 'OVERFLOW', 'TOO_LARGE', 'INVALID_ARGUMENT', 'WRONG_TYPE'] as const)(
-    '%s is told at once',
+    '%s is reported immediately',
     async (reason) => {
       const { world, client } = await oneShard();
       world.cluster.node(1).refuse = () => ({ reason });
@@ -118,7 +118,7 @@ describe('unknown outcomes', () => {
     },
   );
 
-  it('E69 a write whose deadline passes on the way is OUTCOME_UNKNOWN, and not sent again', async () => {
+  it('E69 a write whose deadline passes in flight is OUTCOME_UNKNOWN, and is not retried', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).isSilent = true;
     const outcomes = [
@@ -154,7 +154,7 @@ describe('unknown outcomes', () => {
     expect([outcome.state, outcome.value]).toEqual(['ok', 1]);
   });
 
-  it('a late answer to a write that was given up is dropped', async () => {
+  it('a late response to an abandoned write is dropped', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const first = outcomeOf(client.increment('n', 1, { deadline: 100 }));

@@ -1,4 +1,6 @@
-/** Where operations go: leaders by the map, hints, what replaces what, and how many messages a turn makes. */
+/**
+ * Where operations go: leaders from the map, leader hints, which of them wins, and how many messages a turn produces.
+ */
 import { describe, expect, it } from 'vitest';
 import { slotOfKey } from '../../../src/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
@@ -22,7 +24,7 @@ describe('routing', () => {
     for (const shard of [1, 2, 3]) expect(world.cluster.node(shard).keysSeen()).toEqual([keyOf(shard)]);
   });
 
-  it('sends what one turn asked as one message per node', async () => {
+  it('sends the calls of one turn as one message per node', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     for (let i = 0; i < 50; i++) outcomeOf(client.get(keyOf(1, i)));
@@ -45,7 +47,7 @@ describe('routing', () => {
     expect(counts?.messages).toBe(5);
   });
 
-  it('puts operations of another consistency, or of a much shorter deadline, into a message of their own', async () => {
+  it('uses a separate message for operations with another consistency or a much shorter deadline', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     outcomeOf(client.get(keyOf(1)));
@@ -63,7 +65,7 @@ describe('routing', () => {
     expect(seen[2]?.deadlineMs).toBeLessThan(100);
   });
 
-  it('follows a hint with a higher term, and none with a lower one', async () => {
+  it('follows a hint with a higher term, and ignores one with a lower term', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     world.cluster.node(1).hints = [{ shard: 1, node: 2, term: 5 }];
@@ -79,7 +81,7 @@ describe('routing', () => {
     expect(world.cluster.node(3).seen).toHaveLength(0);
   });
 
-  it('goes by a new map, and never back to one of a lower version', async () => {
+  it('adopts a new map, and never reverts to a lower version', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     world.cluster.publish(world.cluster.mapOf(3, 3, [2, 2, 2]));
@@ -91,7 +93,7 @@ describe('routing', () => {
     expect(world.cluster.node(2).seen).toHaveLength(1);
   });
 
-  it('moves what waits to the shards of a new map, behind what was sent by the old one', async () => {
+  it('moves queued operations to the shards of a new map, behind those sent under the old map', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     const key = keyOf(1);
@@ -112,7 +114,7 @@ describe('routing', () => {
     expect(world.cluster.store.get(key)?.value).toBe('2');
   });
 
-  it('uses any node while a leader is not known or not there', async () => {
+  it('uses any node while the leader is unknown or unreachable', async () => {
     const world = new ClientWorld();
     world.cluster.map = world.cluster.mapOf(1, 1, [0, 2, 3]);
     const client = await world.client();
@@ -126,7 +128,7 @@ describe('routing', () => {
     expect(world.cluster.node(2).seen).toHaveLength(0);
   });
 
-  it('comes back to a leader that was away', async () => {
+  it('returns to a leader that was unreachable', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     world.cluster.node(1).crash();
@@ -140,12 +142,12 @@ describe('routing', () => {
     expect(world.cluster.node(1).seen.length).toBeGreaterThan(0);
   });
 
-  it('asks another node for the map when one speaks of a newer version', async () => {
+  it('fetches the map from another node when a response mentions a newer version', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     const watched = world.cluster.nodes.find(({ watchers }) => watchers.size > 0);
     const other = world.cluster.nodes.findIndex((node) => node !== watched) + 1;
-    // The watched node keeps the news to itself.
+    // The watched node doesn't publish the new map.
     world.cluster.map = world.cluster.mapOf(7, 7, [other, other, other]);
     world.cluster.node(other).mapVersion = 7;
     outcomeOf(client.get(keyOf(other)));
@@ -157,7 +159,7 @@ describe('routing', () => {
     expect(world.cluster.node(other).seen.length - before).toBe(3);
   });
 
-  it('waits for a stream that is full, and goes on when it is not', async () => {
+  it('waits while a stream is full, and resumes when it drains', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     outcomeOf(client.get(keyOf(1)));
@@ -174,7 +176,7 @@ describe('routing', () => {
   });
 });
 
-describe('where the addresses that nodes advertise can not be reached', () => {
+describe('when the advertised addresses are unreachable', () => {
   const ENDPOINT = 'localhost:7600';
 
   it.each([
@@ -220,7 +222,7 @@ describe('where the addresses that nodes advertise can not be reached', () => {
     expect(world.cluster.node(2).seen.length).toBeGreaterThan(0);
   });
 
-  it('a replica that can not be reached is not waited for by reads that any replica may answer', async () => {
+  it('any-replica reads do not wait for an unreachable replica', async () => {
     const world = new ClientWorld();
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
     world.cluster.advertised = 'lost';
@@ -232,7 +234,7 @@ describe('where the addresses that nodes advertise can not be reached', () => {
 });
 
 describe('connect', () => {
-  it('finds the one endpoint that is there', async () => {
+  it('finds the only reachable endpoint', async () => {
     const world = new ClientWorld();
     world.cluster.node(1).isUp = false;
     world.cluster.node(2).isSilent = true;
@@ -257,7 +259,7 @@ describe('connect', () => {
     });
   });
 
-  it('does not take the map of another cluster when its nodes are exchanged', async () => {
+  it("does not accept another cluster's map when its nodes are replaced", async () => {
     const world = new ClientWorld();
     const client = await world.client();
     world.cluster.publish(world.cluster.mapOf(9, 9, [2, 2, 2], 'cluster-2'));

@@ -1,4 +1,7 @@
-/** Goal: under a session a write is repeated until its outcome is known, and applied once; without one it is not repeated. */
+/**
+ * In a session, a write is retried until its outcome is known, and is applied once. Without a session, it isn't
+ * retried.
+ */
 import { describe, expect, it } from 'vitest';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import { PipelineResponseWriter } from '../../../src/codec/cache/index.js';
@@ -18,7 +21,7 @@ const sessionsSeen = (world: ClientWorld): string[] =>
   world.cluster.nodes.flatMap(({ seen }) => seen.map(({ session }) => session));
 
 describe('a write in a session', () => {
-  it('E69 on a stream that breaks after it was applied is sent again, and applied once', async () => {
+  it('E69 is retried and applied only once if its stream breaks after it was applied', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.get('warm')); // opens the stream
     await world.run(10);
@@ -38,7 +41,7 @@ describe('a write in a session', () => {
     expect(seen.session).toBe('1/1');
   });
 
-  it('E69 whose outcome a server does not know is sent again, with growing waits, until it is told', async () => {
+  it('E69 is retried with backoff while the server reports an unknown outcome', async () => {
     const { world, client } = await oneShard();
     let times = 0;
     world.cluster.node(1).refuse = () => (times++ < 4 ? { reason: 'OUTCOME_UNKNOWN' } : null);
@@ -49,7 +52,7 @@ describe('a write in a session', () => {
     expect(times).toBe(5);
   });
 
-  it('E69 that waits for a silent node goes to another one', async () => {
+  it('E69 goes to another node if its node is silent', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -60,7 +63,7 @@ describe('a write in a session', () => {
     expect(world.cluster.applied.filter(({ key }) => key === 'n')).toHaveLength(1);
   });
 
-  it('E69 is OUTCOME_UNKNOWN when its deadline passes while it is in doubt, whatever refused it since', async () => {
+  it('E69 is OUTCOME_UNKNOWN if its deadline passes while it is in doubt, despite later rejections', async () => {
     const { world, client } = await oneShard();
     let times = 0;
     world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : 'DISK_FULL' });
@@ -77,17 +80,20 @@ describe('a write in a session', () => {
     ['SESSIONS_FULL', 'OUTCOME_UNKNOWN'],
     ['OVERFLOW', 'OVERFLOW'],
     ['NOT_A_NUMBER', 'NOT_A_NUMBER'],
-  ] as const)('E69 E109 in doubt that is then refused as %s is told %s', async (reason, told) => {
-    const { world, client } = await oneShard();
-    let times = 0;
-    world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
-    const outcome = outcomeOf(client.increment('n'));
-    await world.run(3000);
-    expect(outcome.code).toBe(told);
-    expect(times).toBe(2);
-  });
+  ] as const)(
+    'E69 E109 that is in doubt and then rejected with %s is reported as %s',
+    async (reason, told) => {
+      const { world, client } = await oneShard();
+      let times = 0;
+      world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
+      const outcome = outcomeOf(client.increment('n'));
+      await world.run(3000);
+      expect(outcome.code).toBe(told);
+      expect(times).toBe(2);
+    },
+  );
 
-  it('tells what it still waits for', async () => {
+  it('reports what it is still waiting for', async () => {
     const { world, client } = await oneShard();
     for (const keys of [['a', 'b'], ['c']]) {
       for (const key of keys) outcomeOf(client.set(key, 'v'));
@@ -101,7 +107,7 @@ describe('a write in a session', () => {
     ]);
   });
 
-  it('keeps its order: of writes of one key that were lost together only the last is sent again', async () => {
+  it('keeps its order: if several writes to one key are lost together, only the last is retried', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -122,7 +128,7 @@ describe('a write in a session', () => {
     expect(world.cluster.store.get('n')?.value).toBe('x');
   });
 
-  it('keeps its order: one that was refused is not run behind a later one of its key that is in doubt', async () => {
+  it('keeps its order: a rejected write is not run after a later in-doubt write to its key', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -140,7 +146,7 @@ describe('a write in a session', () => {
     expect(world.cluster.applied.map(({ value }) => value)).toEqual(['up', '1', '2']);
   });
 
-  it('that was cancelled in doubt is told to have been sent', async () => {
+  it('is reported as sent if it is canceled while in doubt', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = () => ({ reason: 'OUTCOME_UNKNOWN' });
     const abort = new AbortController();
@@ -153,7 +159,7 @@ describe('a write in a session', () => {
 });
 
 describe('the session', () => {
-  it('is asked for once, before the first write, and for many of them', async () => {
+  it('is requested once, before the first write, and serves many writes', async () => {
     const { world, client } = await oneShard();
     const outcomes = Array.from({ length: 100 }, (_, i) => outcomeOf(client.set(`k${i}`, 'v')));
     await world.run(100);
@@ -162,7 +168,7 @@ describe('the session', () => {
     expect(sessionsSeen(world)).toEqual(outcomes.map((_, i) => `1/${i + 1}`));
   });
 
-  it('is replaced at half of its time', async () => {
+  it('is replaced halfway through its lifetime', async () => {
     const { world, client } = await oneShard();
     world.cluster.lifetimeMs = 60_000;
     for (let i = 0; i < 7; i++) {
@@ -176,7 +182,7 @@ describe('the session', () => {
     );
   });
 
-  it('E109 that ended before the first attempt is done without, and nobody is told', async () => {
+  it('E109 is silently skipped if it expired before the first attempt', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = ({ session }) => (session === '' ? null : { reason: 'SESSION_EXPIRED' });
     const outcome = outcomeOf(client.increment('n'));
@@ -186,7 +192,7 @@ describe('the session', () => {
   });
 
   it.each(['SESSION_EXPIRED', 'SESSIONS_FULL'] as const)(
-    'E109 that is refused as %s is no reason to give when a later write of the key was answered first',
+    'E109 rejection %s is not reported when a later write to the key was answered first',
     async (reason) => {
       const { world, client } = await oneShard();
       outcomeOf(client.set('warm', 'up'));
@@ -199,7 +205,7 @@ describe('the session', () => {
     },
   );
 
-  it('is done without on a shard that has no room for it, kept on the others, and tried again later', async () => {
+  it('is skipped on a shard whose session table is full, kept on other shards, and tried again later', async () => {
     const world = new ClientWorld();
     world.cluster.map = world.cluster.mapOf(1, 1, [1, 2]);
     const client = await world.client({ sessions: true });
@@ -220,7 +226,7 @@ describe('the session', () => {
     expect([world.cluster.granted, world.cluster.applied.length]).toEqual([1, 6]);
   });
 
-  it('that nobody grants is done without after a second', async () => {
+  it('is skipped after a second if no node grants it', async () => {
     const { world, client } = await oneShard();
     world.cluster.grants = false;
     const outcome = outcomeOf(client.increment('n'));
@@ -231,7 +237,7 @@ describe('the session', () => {
     expect(sessionsSeen(world)).toEqual(['']);
   });
 
-  it('E109 has a window: no more writes are on their way to a shard than it keeps answers for', async () => {
+  it('E109 limits in-flight writes to the number of responses that a shard keeps', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const outcomes = Array.from({ length: 1500 }, (_, i) => outcomeOf(client.set(`k${i}`, 'v')));
@@ -246,7 +252,7 @@ describe('the session', () => {
     expect(outcomes.every(({ state }) => state === 'ok')).toBe(true);
   });
 
-  it('is not asked for by a client that does without', async () => {
+  it('is not requested if the client has sessions disabled', async () => {
     const { world, client } = await oneShard({ sessions: false });
     const outcome = outcomeOf(client.increment('n'));
     await world.run(50);
@@ -255,7 +261,7 @@ describe('the session', () => {
   });
 
   it.each([true, false])(
-    'E222 of a write in doubt is asked in its old shard after a merge (applied: %s)',
+    'E222 of an in-doubt write is checked in its old shard after a merge (applied: %s)',
     async (isApplied) => {
       const { world, client } = await oneShard();
       const { cluster } = world;

@@ -17,7 +17,7 @@ afterAll(() => {
   context.disable();
 });
 
-it('calls and loaders have spans below that of the caller, and nodes get their context', async () => {
+it("calls and loaders have child spans of the caller's span, and nodes receive their context", async () => {
   const exporter = new InMemorySpanExporter();
   trace.setGlobalTracerProvider(
     new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
@@ -69,7 +69,7 @@ it('calls and loaders have spans below that of the caller, and nodes get their c
   );
 });
 
-it('listeners hear of calls, reads and loads, and one that throws disturbs no call', async () => {
+it('listeners are notified of calls, reads and loads, and a throwing listener affects no call', async () => {
   const world = new CacheWorld({ nodes: 1, shards: 1 });
   await world.play(async () => {
     const [heard, lines]: [string[], string[]] = [[], []];
@@ -93,7 +93,7 @@ it('listeners hear of calls, reads and loads, and one that throws disturbs no ca
   });
 });
 
-it('listeners hear of calls with invalid arguments, which reject and never throw', async () => {
+it('listeners are notified of calls with invalid arguments, which reject and never throw', async () => {
   const world = new CacheWorld({ nodes: 1, shards: 1 });
   await world.play(async () => {
     const cache = await world.connect();

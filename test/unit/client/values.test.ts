@@ -1,4 +1,4 @@
-/** Arguments and results: forms of keys, values, times and options, what is refused and how it is said. */
+/** Arguments and results: the accepted forms of keys, values, times and options, and the errors for invalid ones. */
 import { describe, expect, it } from 'vitest';
 import { QuorateError } from '../../../src/base/index.js';
 import { BatchError } from '../../../src/client/index.js';
@@ -11,7 +11,7 @@ async function oneShard(): Promise<{ world: ClientWorld; client: CacheClient }> 
   return { world, client: await world.client() };
 }
 
-/** What the call gives, once virtual time has passed. */
+/** Returns the call's result after advancing virtual time. */
 async function after<T>(world: ClientWorld, promise: Promise<T>): Promise<T | undefined> {
   const outcome = outcomeOf(promise);
   await world.run(50);
@@ -74,7 +74,7 @@ describe('values', () => {
   });
 });
 
-describe('times to live', () => {
+describe('TTLs', () => {
   it.each([
     [1500, 1500],
     ['500ms', 500],
@@ -90,7 +90,7 @@ describe('times to live', () => {
   });
 
   it.each([0, -1, 1.5, NaN, Infinity, '', '5', '5 s', '-5s', '1w', 's', '1.5s', null, {}, '0s'])(
-    '%s is refused',
+    '%s is rejected',
     async (ttl) => {
       const { world, client } = await oneShard();
       await expect(after(world, client.set('k', 'v', { ttl: ttl as number }))).rejects.toMatchObject({
@@ -100,7 +100,7 @@ describe('times to live', () => {
     },
   );
 
-  it('are not given together with another end', async () => {
+  it('cannot be combined with another expiry option', async () => {
     const { world, client } = await oneShard();
     await expect(
       after(world, client.set('k', 'v', { ttl: 5, expireAt: 1_900_000_000_000 })),
@@ -151,7 +151,7 @@ describe('arguments', () => {
   });
 
   it.each([[undefined], [[]], [['host']], [['host:0']], [['host:70000']], [[':7400']], [['http://host:1']]])(
-    'endpoints %j are refused',
+    'endpoints %j are rejected',
     async (endpoints) => {
       const outcome = new ClientWorld().connect({ endpoints: endpoints as string[] });
       await new Promise((resolve) => setImmediate(resolve));
@@ -159,7 +159,7 @@ describe('arguments', () => {
     },
   );
 
-  it('no endpoint at all is answered with how many there must be', async () => {
+  it('the error for an empty endpoint list states how many are required', async () => {
     const outcome = new ClientWorld().connect({ endpoints: [] });
     await new Promise((resolve) => setImmediate(resolve));
     expect(String(outcome.error)).toMatch(/endpoints: expected at least one address.*, got an empty array/);
@@ -167,7 +167,7 @@ describe('arguments', () => {
 });
 
 describe('results', () => {
-  it('of every method are what the server says', async () => {
+  it("of every method match the server's response", async () => {
     const { world, client } = await oneShard();
     const version = (await after(world, client.set('k', 'v')))?.version ?? 0;
     expect(version).toBeGreaterThan(0);
@@ -196,7 +196,7 @@ describe('results', () => {
     expect(await after(world, client.persist('n'))).toBe(true);
   });
 
-  it('of many are in the order of the keys', async () => {
+  it('of multi-key calls are in key order', async () => {
     const { world, client } = await oneShard();
     const written = await after(
       world,
@@ -217,7 +217,7 @@ describe('results', () => {
     expect(await after(world, client.getMany([]))).toEqual([]);
   });
 
-  it('of many are kept when some items fail', async () => {
+  it('of multi-key calls are kept when some items fail', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).refuse = ({ key }) =>
       key === 'bad' ? { reason: 'TOO_LARGE' } : key === 'lost' ? { reason: 'OUTCOME_UNKNOWN' } : null;

@@ -1,4 +1,4 @@
-/** The checks of licences and vulnerabilities, and the bill of materials. */
+/** The license and vulnerability checks, and the bill of materials. */
 import { expect, it } from 'vitest';
 
 import { judgeAudit } from '../../../scripts/dependencies/audit.js';
@@ -6,7 +6,7 @@ import { billOfMaterials } from '../../../scripts/dependencies/bill-of-materials
 import { licenceProblems } from '../../../scripts/dependencies/licences.js';
 import { packagesOf, readLockFile } from '../../../scripts/dependencies/locked-packages.js';
 
-it('refuses licences that are missing, not listed, or allowed only for development', () => {
+it('rejects licenses that are missing, not listed, or allowed only for development', () => {
   expect(licenceProblems(packagesOf(readLockFile()))).toEqual([]);
   const problems = licenceProblems([
     { name: 'a', version: '1' },
@@ -31,7 +31,7 @@ it.each([
   expect(judgeAudit(output)).toEqual({ outcome, text: expect.stringMatching(text) });
 });
 
-it('the bill of materials has shipped packages once each', () => {
+it('the bill of materials lists each shipped package once', () => {
   const shipped = { version: '2.0.0', license: 'MIT', integrity: 'sha512-q80=' };
   const packages = {
     'node_modules/@a/b': shipped,

@@ -1,4 +1,4 @@
-/** The list of edge cases holds itself to the truth: on small pages and made-up tests, each untruth is told. */
+/** The edge case list is checked against the tests. On small pages with fake tests, every mismatch is reported. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { judge, numbersOfTitle, type FoundTest, type TestState } from '../../edge-cases/judge.js';
@@ -34,7 +34,7 @@ describe('names', () => {
     ['E67', [67]],
     ['Every one', []],
     ['e67 lower case', []],
-  ])('%j bears the numbers %j', (title, numbers) => {
+  ])('%j has the numbers %j', (title, numbers) => {
     expect(numbersOfTitle(title)).toEqual(numbers);
   });
 });
@@ -59,7 +59,7 @@ describe('the page', () => {
     ['| E1 |  | `unit/a` |', 'line 1 is no row'],
     ['| 1 | one thing | `unit/a` |', 'line 1 is no row'],
     ['# nothing here', 'there are no rows'],
-  ])('%j is told: %s', (page, problem) => {
+  ])('%j is reported: %s', (page, problem) => {
     expect(readTable(page).problems.join('\n')).toContain(problem);
   });
 
@@ -68,7 +68,7 @@ describe('the page', () => {
     expect(updated).toBe(PAGE.replace('`unit/a`, `unit/b`', '`unit/x`'));
   });
 
-  it('in docs/ has a row for every number, and each says what must hold', () => {
+  it('in docs/ has a row forevery number, and each states what must hold', () => {
     const table = readTable(
       readFileSync(new URL('../../../docs/internals/edge-cases.md', import.meta.url), 'utf8'),
     );
@@ -78,7 +78,7 @@ describe('the page', () => {
 });
 
 describe('a verdict', () => {
-  it('is good where every row has its tests, all passed, and what is later has none', () => {
+  it('passes when every covered row has passing tests, and later rows have none', () => {
     const verdict = verdictOf(GOOD);
     expect(verdict.problems).toEqual([]);
     expect(verdict.ok).toBe(true);
@@ -100,21 +100,21 @@ describe('a verdict', () => {
     ['no test at all', GOOD.slice(2), 'E1 is called covered, and no test bears its number', 'not run'],
     ['a stale file', GOOD.slice(1), 'E1: unit/a has no test of it', 'passed'],
     ['a file not named', [...GOOD, found('E1 x', 'unit/d')], 'E1: unit/d has a test of it', 'passed'],
-  ])('is bad with %s', (_, tests, problem, state) => {
+  ])('fails with %s', (_, tests, problem, state) => {
     const verdict = verdictOf(tests);
     expect(verdict.ok).toBe(false);
     expect(verdict.problems.join('\n')).toContain(problem);
     expect(verdict.cases[0]?.state).toBe(state);
   });
 
-  it('is bad with a test of what is called later, and with a number that has no row', () => {
+  it('fails for a test of a later row, and for a number without a row', () => {
     expect(verdictOf([...GOOD, found('E2 x', 'unit/d')]).problems).toEqual([
       'E2 is called later, and unit/d has a test of it',
     ]);
     expect(verdictOf([...GOOD, found('E9 x', 'unit/d')]).problems).toEqual(['E9 has no row']);
   });
 
-  it('is good, and says why, where all tests of a row were skipped for a reason', () => {
+  it("passes and gives the reason when all of a row's tests were skipped with a reason", () => {
     const tests = [...GOOD.slice(0, 2), found('E3 x', 'unit/c', 'skipped', 'strace is not installed')];
     const verdict = verdictOf(tests);
     expect(verdict.ok).toBe(true);
@@ -123,14 +123,14 @@ describe('a verdict', () => {
     expect(some.cases[2]?.state).toBe('passed');
   });
 
-  it('of some numbers looks at those alone', () => {
+  it('for selected numbers checks only those', () => {
     const verdict = verdictOf([found('E3 x', 'unit/c')], PAGE, { only: [3], isRun: true });
     expect(verdict.ok).toBe(true);
     expect(verdict.cases.map(({ number }) => number)).toEqual([3]);
     expect(verdictOf([], PAGE, { only: [77], isRun: true }).problems).toEqual(['E77 has no row']);
   });
 
-  it('of a list says nothing of what did not run, and still holds the page to the tests', () => {
+  it('for a listing ignores tests that did not run, but still checks the page against the tests', () => {
     const listed = GOOD.map((test): FoundTest => ({ ...test, state: 'not run' }));
     expect(verdictOf(listed, PAGE, { only: null, isRun: false }).ok).toBe(true);
     expect(verdictOf(listed.slice(1), PAGE, { only: null, isRun: false }).ok).toBe(false);

@@ -4,7 +4,7 @@ import { COMMAND_HEADER_BYTES, createKv, encodeReap, isCall } from '../../../src
 import { applyTo, call, cmd, DEFAULTS, encodeEntry, KvDriver, Op } from './kv-driver.js';
 
 describe('entries', () => {
-  test('every command has one result, in order, also a read inside an entry', () => {
+  test('every command has one result, in order, including a read inside an entry', () => {
     const d = new KvDriver();
     const results = d.apply(cmd.set('k', '1'), cmd.get('k'), cmd.incrby('k', 1n), cmd.get('k'), cmd.dbsize());
     expect(results).toEqual(['OK', '$1', 2n, '$2', 1n]);
@@ -45,7 +45,7 @@ describe('malformed bytes', () => {
     return isCall(bytes[0] as number) && at === bytes.length;
   }
 
-  test('a command that is cut short is malformed and changes nothing', () => {
+  test('a truncated command is malformed and changes nothing', () => {
     const d = new KvDriver();
     d.apply(cmd.set('k', '5', { px: 50 }), cmd.set('l', '6'));
     const reap = new ByteWriter();
@@ -62,7 +62,7 @@ describe('malformed bytes', () => {
     const before = d.kv.stateHash();
     for (const command of commands) {
       for (let length = 0; length < command.length; length++) {
-        // A call that ends between two arguments is another call. The frame around it has the length.
+        // A call truncated between two arguments is a different valid call. The enclosing frame holds the length.
         if (!isWholeCall(command.slice(0, length)))
           expect(d.run(command.slice(0, length))).toBe('-malformed');
       }
@@ -99,7 +99,7 @@ describe('malformed bytes', () => {
     expect(d.kv.itemCount).toBe(0);
   });
 
-  test('a command that this build does not have is not served yet', () => {
+  test('a command that this build lacks is reported as not supported yet', () => {
     const d = new KvDriver();
     const unknown = Uint8Array.of(Op.call, 0, 0, 0, 255, 255);
     expect(d.apply(unknown, cmd.transaction([unknown]))).toEqual(['-notServedYet', ['-notServedYet']]);
@@ -111,7 +111,7 @@ describe('malformed bytes', () => {
       expect(d.run(Uint8Array.from([...head, 255, 255, 255, 255, 0, 0]))).toBe('-malformed');
   });
 
-  test('a reap with versions above 2^53 is refused before any item is removed', () => {
+  test('a reap with versions above 2^53 is rejected before any item is removed', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v', { px: 1 }));
     d.nowMs += 1;
@@ -133,7 +133,7 @@ describe('malformed bytes', () => {
     expect(d.kv.itemCount).toBe(0);
   });
 
-  test('a malformed entry is refused as a whole: every command that it declares gets a result, and nothing changes', () => {
+  test('a malformed entry is rejected as a whole: every declared command gets a result, and nothing changes', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
     const before = d.kv.stateHash();

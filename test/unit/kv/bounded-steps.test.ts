@@ -1,6 +1,6 @@
 /**
- * Goal: no single step works more than its share, however large the table. Method: work is counted, not timed: items
- * looked at, slots and frames given back, buckets of a sketch moved or halved in one call.
+ * Every step does a bounded amount of work, however large the table is. Work is counted rather than timed: items
+ * visited, slots and frames freed, and sketch buckets moved or halved in one call.
  */
 import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
@@ -14,10 +14,10 @@ import { MOVED_BUCKETS } from '../../../src/kv/eviction/sketch-buckets.js';
 
 /** The bound of `compact-table.ts`, and the rest of a page. */
 const DUE_ITEMS_MAX = 256 + 100;
-/** Slots, and frames, that one write takes back of what was cleared. */
+/** How many cleared slots, and how many frames, one write reclaims. */
 const RELAX_MAX = 64;
 
-/** A table of keys of four bytes. */
+/** A table with four-byte keys. */
 class Numbers {
   readonly hasher = new KeyHasher(3);
   readonly table = new CompactTable(this.hasher);
@@ -41,7 +41,7 @@ class Numbers {
     if (this.table.find(this.hashOf(n), this.key, 0, 4, this.found)) this.table.remove(this.found);
   }
 
-  /** Removes an item by its name; whether it was there. */
+  /** Removes an item by hash and version. Returns whether it existed. */
   removeNamed(hash: number, version: number): boolean {
     if (!this.table.findVersion(hash, version, this.found)) return false;
     this.table.remove(this.found);
@@ -76,10 +76,10 @@ function countCalls<Name extends string>(
 describe('searching for expired items', () => {
   const COUNT = 20_000;
 
-  test('visits a bounded number of items, also when no expired one is left', () => {
+  test('visits a bounded number of items, even when no expired one is left', () => {
     const numbers = new Numbers();
     for (let n = 0; n < COUNT; n++) numbers.set(n, n % 2 === 0 ? 1000 : 9000);
-    // Bounds of all pages are too early now, and it is for `due` to find that out.
+    // Every page's expiry bound is now too early, and `due` has to discover that.
     for (let n = 0; n < COUNT; n += 2) numbers.remove(n);
     countCalls(SegmentStore.prototype, 'expiryMsOf', (looked) => {
       let calls = 0;
@@ -160,7 +160,7 @@ describe('the frequency sketch', () => {
     expect(known()).toBeGreaterThan(before / 2);
   });
 
-  test('is halved in slices, also when another replica reports many reads at once', () => {
+  test('is halved in slices, even when another replica reports many reads at once', () => {
     const sketch = new FrequencySketch(10 * SIZE, 1000, 1);
     for (let n = 0; n < SIZE; n++) sketch.learn(hashOf(n), 8);
     sketch.advance(1_000_000);

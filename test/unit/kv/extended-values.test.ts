@@ -46,7 +46,7 @@ test('E152 the state with extended values is the same on a replica that computes
     if (step % 250 === 249) expect(lazy.kv.stateHash()).toBe(eager.kv.stateHash());
   }
   expect(lazy.kv.bytes).toBe(eager.kv.bytes);
-  // Each view shows the values as they were, though later versions stand in the same memory.
+  // Each view shows the old values, although later versions share the same memory.
   for (const { rest, then } of views) expect(rest()).toBe(then);
 });
 
@@ -63,7 +63,7 @@ test('E152 setting bits of a large value costs no pass over it either, except fo
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E152 the hash after a mark is stored, also while digests are deferred', () => {
+test('E152 the hash after a mark is stored, even while digests are deferred', () => {
   const d = new KvDriver(LIMITS);
   d.run(cmd.set('k', 'v'.repeat(100_000)));
   d.run(cmd.append('k', 'x'));

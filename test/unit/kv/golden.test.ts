@@ -45,7 +45,7 @@ const FOLDER = new URL('../../golden/', import.meta.url);
 
 const fromHex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 
-/** Calls that are separated by commas, with blanks between their words. */
+/** Parses comma-separated calls whose words are separated by spaces. */
 function calls(text: string): Uint8Array[] {
   return text.split(',').map((line) => call(...(line.trim().split(' ') as [string])));
 }
@@ -338,7 +338,7 @@ test('the golden files have a request of every op', () => {
   expect(new Set(ops)).toEqual(new Set(Object.values(Op)));
 });
 
-// Written by hand, so that the code under test isn't the only witness.
+// Written by hand, so that the check is independent of the code under test.
 test('calls and entries have the documented layout', () => {
   const hex = (text: string): string => text.replaceAll(' ', '');
   expect(toHex(cmd.get('k'))).toBe(hex('01 00 00 00 0001 00000001 6b'));

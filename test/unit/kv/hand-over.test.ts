@@ -311,7 +311,7 @@ test('E221 the state has the same hash after a replay and after a snapshot, in e
   expect(new KvDriver(LOWER).kv.stateHash()).not.toBe(new KvDriver(UPPER).kv.stateHash());
 });
 
-test('E220 nobody serves a key between the seal and the commit, and an abort gives it back', () => {
+test('E220 no shard serves a key between the seal and the commit, and an abort returns it to the source', () => {
   const pair = new Pair();
   const { source, target } = pair;
   const get = (): Shown[] => pair.both.map((d) => d.read(cmd.get('{a}')));
@@ -336,7 +336,7 @@ test('E220 nobody serves a key between the seal and the commit, and an abort giv
   expect(get()).toEqual([STALE, '$1']);
 });
 
-test('E223 a key keeps its version, and the next ones are higher than any of its former shard', () => {
+test('E223 a key keeps its version, and later versions are higher than any in its former shard', () => {
   const pair = new Pair(true);
   const { source, target } = pair;
   fill(source, '{a}', 100);
@@ -427,7 +427,7 @@ test('a batch may be read and received twice, and no other replica continues the
   expect(pair.read(500)).toBeNull();
 });
 
-test('a target without memory refuses a batch, and takes it once it has some', () => {
+test('a target without memory rejects a batch, and accepts it once memory is free', () => {
   const pair = new Pair();
   const setBudget = (version: number, bytesMax: number): Shown =>
     pair.target.run(encode((w) => encodeSetBudget(w, { version, bytesMax, itemsMax: 0 })));
@@ -540,7 +540,7 @@ test('a cold key is reaped although a key in memory has the same hash and versio
   expect([target.reap(), target.run(cmd.get('{b}47006'))]).toEqual([1n, '$v']);
 });
 
-test('an eviction passes a protected key that has the same hash and version', () => {
+test('an eviction skips a protected key that has the same hash and version', () => {
   const { pair, hash } = mergeTwins(
     cmd.set('{b}47006', 'v'),
     1,
@@ -647,7 +647,7 @@ test('a shard that was recovered with half a copy drops it before it takes the s
   expect(source.run(cmd.dbsize())).toBe(BigInt((source.run(call('keys', '*')) as Shown[]).length));
 });
 
-test('no damaged batch makes the target throw', () => {
+test('no corrupt batch makes the target throw', () => {
   const prng = new Prng(9);
   const pair = new Pair();
   pair.source.apply(

@@ -155,7 +155,7 @@ export const cmd = {
       for (const command of commands) appendCommand(w, command, 0, command.length);
       finishTransaction(w, 0, at, commands.length, isRead);
     }),
-  /** The same command in a session: one that was granted at 1,000,000 for 10 minutes, unless told otherwise. */
+  /** Wraps a command in a session. By default, the session was granted at 1,000,000 for 10 minutes. */
   inSession: (command: Uint8Array, fields: Partial<SessionFields> & { readonly sequence: number }) =>
     encode((w) =>
       appendWithSession(w, command, 0, command.length, {
@@ -201,7 +201,7 @@ export class KvDriver {
     this.nowMs = startMs;
   }
 
-  /** Applies one entry at `nowMs`; results in order. */
+  /** Applies one entry at `nowMs`, and returns the results in order. */
   apply(...commands: Uint8Array[]): Shown[] {
     return this.applyEntry(encodeEntry(this.nowMs, commands));
   }
@@ -211,7 +211,7 @@ export class KvDriver {
     return applyTo(this.kv, entry, this.log.length);
   }
 
-  /** Applies one command; its result. */
+  /** Applies one command, and returns its result. */
   run(command: Uint8Array): Shown {
     return this.apply(command)[0] as Shown;
   }
@@ -230,7 +230,10 @@ export class KvDriver {
     return shown;
   }
 
-  /** Has the leader's reaps applied at `nowMs`, one look after the other, until so many items went; how many it dropped. */
+  /**
+   * Applies the leader's reaps at `nowMs`, one search at a time, until `countMax` items are gone. Returns how many were
+   * dropped.
+   */
   reap(countMax = 1000): bigint {
     const w = new ByteWriter();
     let dropped = 0n;
@@ -272,7 +275,7 @@ export function chunksOf(kv: Kv, bytesMax = 4096): Uint8Array[] {
   return restOf(kv.snapshot(), bytesMax);
 }
 
-/** What a snapshot has still to give. */
+/** The remaining chunks of a snapshot. */
 export function restOf(source: SnapshotSource, bytesMax: number): Uint8Array[] {
   const chunks: Uint8Array[] = [];
   for (let chunk = source.next(bytesMax); chunk !== null; chunk = source.next(bytesMax))
@@ -280,7 +283,7 @@ export function restOf(source: SnapshotSource, bytesMax: number): Uint8Array[] {
   return chunks;
 }
 
-/** A new state machine, loaded from chunks; its own seed is another until then. */
+/** A new state machine, loaded from chunks. It starts with a different seed, which the snapshot replaces. */
 export function loadedFrom(chunks: readonly Uint8Array[], options: Partial<KvOptions> = {}): Kv {
   const kv = createKv({ ...DEFAULTS, hashSeed: 7, ...options });
   const loader = kv.loader();

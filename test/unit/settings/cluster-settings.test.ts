@@ -19,8 +19,9 @@ describe('sizes', () => {
     ['3GiB', 3 * 1024 ** 3],
   ])('%s', (text, bytes) => expect(parseByteSize(text)).toBe(bytes));
 
-  it.each(['', 'mb', '-1mb', '1.5gb', '1zb', '12 34', '999999999999999tb', '1ib'])('%s is none', (text) =>
-    expect(parseByteSize(text)).toBeNull(),
+  it.each(['', 'mb', '-1mb', '1.5gb', '1zb', '12 34', '999999999999999tb', '1ib'])(
+    '%s is not a size',
+    (text) => expect(parseByteSize(text)).toBeNull(),
   );
 
   it('are printed in the shortest exact form', () => {
@@ -28,8 +29,8 @@ describe('sizes', () => {
   });
 });
 
-describe('settings of the cluster', () => {
-  it('are kept in one form', () => {
+describe('cluster settings', () => {
+  it('are stored in canonical form', () => {
     expect(readClusterSetting('eviction.policy', 'LRU')).toEqual({ ok: true, value: 'lru' });
     expect(readClusterSetting('eviction.policy', 'lfu')).toEqual({ ok: true, value: 'lfu' });
     expect(readClusterSetting('memory.max', '2048MiB')).toEqual({ ok: true, value: '2gb' });
@@ -63,12 +64,12 @@ describe('settings of the cluster', () => {
       'there is no cluster setting "colour": the settings are eviction.policy, memory.max, memory.maxItems',
     ],
     ['replica', '1', 'there is no cluster setting "replica": did you mean replicas?'],
-  ])('%s = %s is refused, and it is said what is accepted', (name, value, words) => {
+  ])('%s = %s is rejected, and the error lists what is accepted', (name, value, words) => {
     const read = readClusterSetting(name, value);
     expect(read.ok ? '' : read.problem).toContain(words);
   });
 
-  it('fall back to their defaults, also where a value is of another version', () => {
+  it('fall back to their defaults, including for a value from another version', () => {
     const defaults = {
       evictionPolicy: 'none',
       memoryBytesMax: 0,
@@ -157,7 +158,7 @@ describe('memory.max of a node', () => {
     expect(result.ok && result.loaded.settings.memory.max).toBe(value);
   });
 
-  it.each(['100', '1.5gb', 'lots'])('refuses %s, naming what it takes', (text) => {
+  it.each(['100', '1.5gb', 'lots'])('rejects %s and lists what it accepts', (text) => {
     const result = load(text);
     const problems = result.ok ? '' : result.problems.join();
     expect(problems).toContain('memory.max');
@@ -172,6 +173,6 @@ it.each([
     ['', 'host', '10.0.0.0/33', '10.0.0.256', '::1/129', '1.1.1.1,'],
   ],
   ['audit.data', ['off', 'oneIn=1', 'prefix=a:,user=b user=c'], ['', 'all', 'oneIn=0', 'key=a']],
-])('%s takes what it can enforce, and nothing else', (name, good, bad) => {
+])('%s accepts only what it can enforce', (name, good, bad) => {
   expect([...good, ...bad].filter((text) => readClusterSetting(name, text).ok)).toEqual(good);
 });

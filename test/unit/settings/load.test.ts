@@ -1,4 +1,4 @@
-/** Settings: which source wins, what is stored, and what errors say. */
+/** Settings: which source wins, what is stored, and the error messages. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
@@ -55,7 +55,7 @@ describe('the table of names', () => {
     expect([...SETTING_NAMES].sort()).toEqual(leaves.sort());
   });
 
-  it('gives every setting a flag and a variable of its own', () => {
+  it('gives every setting a flag and its own variable', () => {
     expect(new Set(SETTING_NAMES.map(flagOf)).size).toBe(SETTING_NAMES.length);
     expect(new Set(SETTING_NAMES.map(environmentVariableOf)).size).toBe(SETTING_NAMES.length);
     expect(flagOf('raft.tickMs')).toBe('raft-tick-ms');
@@ -67,7 +67,7 @@ describe('precedence', () => {
   const flags = { shards: '5' } as const;
   const environment = { QUORATE_SHARDS: '4' };
   const yaml = 'shards: 3\n';
-  it('flags beat the environment, that the file, that the stored, those the defaults', () => {
+  it('the precedence is flags, environment, file, stored settings, defaults', () => {
     expect(load({ flags, environment, yaml, stored: STORED }).settings.shards).toBe(5);
     expect(load({ environment, yaml, stored: STORED }).settings.shards).toBe(4);
     expect(load({ yaml, stored: STORED }).settings.shards).toBe(3);
@@ -75,7 +75,7 @@ describe('precedence', () => {
     expect(load({}).settings.shards).toBe(1);
   });
 
-  it('tells where each value came from', () => {
+  it('reports where each value came from', () => {
     const { origins } = load({
       flags: { grpc: '127.0.0.1:1000' },
       environment,
@@ -126,7 +126,7 @@ describe('storing', () => {
     expect(again.settings).toEqual(first.settings);
   });
 
-  it('refuses a newer format and a damaged file by name', () => {
+  it('rejects a newer format and a corrupt file by name', () => {
     expect(problems({ stored: '{"format":9,"settings":{}}' })).toMatch(
       /data\/settings\.json: format 9 .*newer/,
     );
@@ -135,7 +135,7 @@ describe('storing', () => {
 });
 
 describe('addresses', () => {
-  it('follow from the gRPC port', () => {
+  it('are derived from the gRPC port', () => {
     const { settings } = load({ flags: { grpc: '127.0.0.1:7602' } });
     expect(settings).toMatchObject({
       peer: '127.0.0.1:7652',
@@ -175,7 +175,7 @@ describe('RESP listeners', () => {
   const MOVED = { address: '[::1]:2', routing: 'moved', advertise: 'cache.example:7002' };
   const TEXTS = ['127.0.0.1:1', '[::1]:2,routing=moved,advertise=cache.example:7002'];
 
-  it('are one that forwards unless others are given', () => {
+  it('default to one forwarding listener', () => {
     expect(load({}).settings.resp).toEqual([{ ...PLAIN, address: '127.0.0.1:7379' }]);
   });
 
@@ -221,12 +221,12 @@ describe('RESP listeners', () => {
     ['127.0.0.1:7600', '127.0.0.1:7600 is already used by grpc'],
     ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that other machines can reach'],
     [Array.from({ length: 17 }, (_, i) => `127.0.0.1:${i + 1}`).join(' '), 'at most 16 listeners'],
-  ])('given as %s are refused with what is accepted', (text, problem) => {
+  ])('given as %s are rejected with the accepted forms', (text, problem) => {
     expect(problems({ flags: { resp: text } })).toMatch(/^resp\b/);
     expect(problems({ flags: { resp: text } })).toContain(problem);
   });
 
-  it('are refused by the name of the flag, and in a file with unknown parts', () => {
+  it('are rejected by the name of the flag, and in a file with unknown parts', () => {
     expect(problems({ flags: { resp: 'x' } })).toMatch(/^resp \(--resp\): .*got \["x"\]$/);
     expect(problems({ yaml: 'resp: [{ address: "a:1", mode: moved }]\n' })).toMatch(
       /^resp \(quorate\.yaml\): expected address, routing, transactions, advertise and tls, not "mode"/,
@@ -234,7 +234,7 @@ describe('RESP listeners', () => {
     expect(problems({ yaml: 'resp: []\n' })).toMatch(/^resp \(quorate\.yaml\): expected HOST:PORT/);
   });
 
-  it('beyond this machine need --insecure; with an address of their own no advertised host', () => {
+  it('beyond this machine need --insecure; with their own address no advertised host', () => {
     const resp = '0.0.0.0:1,advertise=a.example:1';
     expect(problems({ flags: { resp } })).toMatch(/resp: 0\.0\.0\.0:1 .*--insecure/);
     expect(load({ flags: { resp, insecure: 'true' } }).settings.resp[0]?.advertise).toBe('a.example:1');
@@ -243,7 +243,7 @@ describe('RESP listeners', () => {
 });
 
 describe('errors', () => {
-  it('name the setting, how it was given, what is accepted and what was got', () => {
+  it('name the setting, its source, what is accepted and what was received', () => {
     expect(problems({ flags: { logLevel: 'loud' } })).toBe(
       'logLevel (--log-level): expected one of "debug"|"info"|"warn"|"error", got "loud"',
     );
@@ -257,7 +257,7 @@ describe('errors', () => {
     expect(problems({ flags: { join: '127.0.0.1:1,x' } })).toMatch(/^join \(--join\): expected HOST:PORT/);
   });
 
-  it('name unknown settings of the file, with the nearest', () => {
+  it('name unknown settings in the file, with the closest match', () => {
     expect(problems({ yaml: 'raft:\n  tickms: 10\n' })).toMatch(
       /unknown setting raft\.tickms; did you mean raft\.tickMs\?/,
     );
@@ -270,12 +270,12 @@ describe('errors', () => {
     expect(problems({ yaml: 'a: [' })).toMatch(/invalid YAML/);
   });
 
-  it('tell settings that contradict each other', () => {
+  it('report settings that contradict each other', () => {
     expect(problems({ flags: { single: 'true', join: '127.0.0.1:1' } })).toMatch(/either --single or --join/);
     expect(problems({ flags: { 'raft.heartbeatTicks': '6' } })).toMatch(/less than raft\.electionTicks/);
   });
 
-  it('name misspelt variables with the nearest, and only warn of those that are nothing like a setting', () => {
+  it('name misspelled variables with the closest match, and only warn about those that resemble no setting', () => {
     expect(problems({ environment: { QUORATE_RAFT_TICKS_MS: '9' } })).toBe(
       'unknown variable QUORATE_RAFT_TICKS_MS; did you mean QUORATE_RAFT_TICK_MS?',
     );
@@ -286,21 +286,21 @@ describe('errors', () => {
 });
 
 describe('values', () => {
-  it('that hold up a busy node are accepted with a warning', () => {
+  it('that can stall a busy node are accepted with a warning', () => {
     const { settings, warnings } = load({ flags: { 'limits.valueBytesMax': '32MiB' } });
     expect(settings.limits.valueBytesMax).toBe(32 * 1024 * 1024);
     expect(warnings.join()).toMatch(/limits\.valueBytesMax is 33554432: .* may elect new leaders/);
     expect(load({ flags: { 'limits.valueBytesMax': '8MiB' } }).warnings).toEqual([]);
   });
 
-  it('take sizes in KiB, MiB and GiB where bytes are meant, and nowhere else', () => {
+  it('accept KiB, MiB and GiB only for sizes in bytes', () => {
     expect(load({ flags: { 'log.checkpointBytes': '2MiB' } }).settings.log.checkpointBytes).toBe(
       2 * 1024 * 1024,
     );
     expect(problems({ flags: { shards: '2KiB' } })).toMatch(/a whole number/);
   });
 
-  it('take sizes and times with units from flags, variables and the file alike', () => {
+  it('accept sizes and times with units from flags, variables and the file', () => {
     const wanted = { raft: { tickMs: 300 }, snapshot: { bytesPerSecondMax: 64 * 1024 ** 2 } };
     const [tick, rate] = ['300ms', '64MiB'];
     const flags = { 'raft.tickMs': tick, 'snapshot.bytesPerSecondMax': rate } as const;
@@ -317,7 +317,7 @@ describe('values', () => {
     expect(problems({ yaml: 'shards: "3"\n' })).toMatch(/^shards/);
   });
 
-  it('as they are described make the same settings again', () => {
+  it('round-trip through their description', () => {
     const flags = {
       grpc: '[::1]:7600',
       resp: '[::1]:1,transactions=fast [::1]:2,routing=moved',
@@ -336,7 +336,7 @@ describe('values', () => {
     });
   });
 
-  it('take an empty file', () => {
+  it('accept an empty file', () => {
     expect(load({ yaml: '# nothing\n' }).settings.grpc).toBe('127.0.0.1:7600');
   });
 });
@@ -345,7 +345,7 @@ describe('memory.max', () => {
   const EXPECTED = 'expected auto, 0 (no limit), or a size of at least 1mb such as 512mb or 2gb';
 
   it.each(['1048575', '1023kb', '-1', '1.5gb', '3zb', 'much', ''])(
-    'as %j is refused wherever it comes from, and it is said what is accepted',
+    'as %j is rejected from any source, and the error lists what is accepted',
     (text) => {
       expect(problems({ flags: { 'memory.max': text } })).toContain(EXPECTED);
       expect(problems({ environment: { QUORATE_MEMORY_MAX: text } })).toContain(EXPECTED);
@@ -358,14 +358,14 @@ describe('memory.max', () => {
     ['1048576', 1024 ** 2],
     ['0', 0],
     ['auto', 'auto'],
-  ])('as %s is taken', (text, max) => {
+  ])('as %s is accepted', (text, max) => {
     expect(load({ flags: { 'memory.max': text } }).settings.memory.max).toBe(max);
     expect(load({ environment: { QUORATE_MEMORY_MAX: text } }).settings.memory.max).toBe(max);
   });
 });
 
 describe('label and weight', () => {
-  it('are taken as given, and kept for the next start', () => {
+  it('are accepted as given, and kept for the next start', () => {
     const first = load({ flags: { label: 'zone=a, host=h1', weight: '0.25' } });
     expect(first.settings).toMatchObject({ label: ['zone=a', 'host=h1'], weight: 0.25 });
     expect(JSON.parse(first.toStore)).toMatchObject({
@@ -383,7 +383,7 @@ describe('label and weight', () => {
     ['weight', '101', /from 0.01 to 100/],
     ['weight', '0.123', /at most two decimals/],
     ['weight', 'heavy', /expected a number/],
-  ] as const)('%s %s is refused, and it is said what is accepted', (name, value, words) => {
+  ] as const)('%s %s is rejected, and the error lists what is accepted', (name, value, words) => {
     expect(problems({ flags: { [name]: value } })).toMatch(words);
   });
 });
@@ -403,7 +403,7 @@ describe('TLS', () => {
     );
   };
 
-  it('is on at all listeners once there is a certificate, and nodes always show theirs', () => {
+  it('is enabled on all listeners once there is a certificate, and nodes always present theirs', () => {
     expect(tlsOf('')).toEqual([false, false, false, false]);
     expect(tlsOf(`tls: { ${FILES} }`)).toEqual(['n.crt none', 'n.crt require', 'n.crt none', 'n.crt none']);
   });
@@ -439,12 +439,12 @@ resp: '127.0.0.1:1 127.0.0.1:2,tls=off 127.0.0.1:3,routing=moved,tls=required,cl
       'tls: { cert: n.crt, key: "-----BEGIN PRIVATE KEY-----abc", ca: c }',
       'tls.key: expected the path of a file',
     ],
-  ])('given as %s is refused with what is accepted', (yaml, problem) => {
+  ])('given as %s is rejected with the accepted values', (yaml, problem) => {
     expect(problems({ yaml })).toContain(problem);
     expect(problems({ yaml })).not.toContain('KEY-----abc');
   });
 
-  it('that is demanded allows listeners beyond this machine', () => {
+  it('that is required allows listeners beyond this machine', () => {
     const beyond = 'grpc: 10.0.0.1:7600\n';
     expect(problems({ yaml: beyond })).toMatch(/^grpc: .*doesn't require TLS/);
     expect(load({ yaml: `${beyond}tls: { ${FILES} }` }).settings.insecure).toBe(false);

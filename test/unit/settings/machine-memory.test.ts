@@ -1,4 +1,4 @@
-/** A node fits into the memory of its machine or container, or says that it doesn't. */
+/** A node fits in the memory of its machine or container, or reports that it doesn't. */
 import { expect, it } from 'vitest';
 
 import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work-budget.js';

@@ -6,7 +6,7 @@ const MIB = 1024 * 1024;
 const SIZES = [1, 16, 64, 256, 1024, 4096, 16_384, 1_048_576].map((mib) => mib * MIB);
 
 it.each(SIZES)(
-  'with %d bytes, two store buffers, tails, feeds and what is unanswered leave room',
+  'with %d bytes, two store buffers, tails, feeds and unanswered requests leave free memory',
   (memoryMax) => {
     const plan = memoryPlan(memoryMax);
     const sum =
@@ -43,12 +43,12 @@ test('the journal is larger where memory is not tight', () => {
   expect(buffers).toEqual([4, 4, 16, 16, 16]);
 });
 
-test('a tail keeps one entry at least, however many groups share', () => {
+test('a tail keeps at least one entry, however many groups share the memory', () => {
   expect(tailBytesMax(memoryPlan(64 * MIB), 100_000)).toBe(MIB / 4);
   expect(tailBytesMax(memoryPlan(64 * MIB), 17)).toBe(Math.floor((68 * MIB) / 12 / 17));
 });
 
-test('a feed takes its share, what the setting allows, and a little in any case', () => {
+test('a feed gets its share, capped by the setting, and always a minimum', () => {
   expect(feedBytesMax(memoryPlan(64 * MIB), 17, MIB)).toBe(Math.floor((4.25 * MIB) / 17));
   expect(feedBytesMax(memoryPlan(64 * MIB), 10_000, MIB)).toBe(4096);
   expect(feedBytesMax(memoryPlan(64 * MIB), 1, MIB)).toBe(MIB);

@@ -1,4 +1,4 @@
-/** The planted bugs do what they say, on a core that is only recorded. */
+/** The planted bugs behave as described, on a core that only records calls. */
 import { expect, test } from 'vitest';
 import type { Message, Raft, RaftInitial, RaftOptions, Ready } from '../../../src/raft/index.js';
 import { breakRaft, type BreakRule } from '../../sim/bugs/break-rules.js';
@@ -65,7 +65,7 @@ test('ack_before_fsync sends the acknowledgement at once, and only that', () => 
   expect([ready.messages, ready.messagesAfterPersist]).toEqual([[ACK], [VOTE]]);
 });
 
-test('read_without_quorum confirms at the commit index without asking anybody', () => {
+test('read_without_quorum confirms at the commit index without a quorum check', () => {
   const { raft, persisted } = broken('read_without_quorum', [READY]);
   expect(raft.leaderReady).toBe(true);
   raft.ready();
@@ -75,7 +75,7 @@ test('read_without_quorum confirms at the commit index without asking anybody', 
   expect(raft.hasReady()).toBe(true);
   const ready = raft.ready();
   expect(ready.reads).toEqual([{ kind: 'confirmed', context: 5, index: 9 }]);
-  // A Ready of the bug's own making is not counted by the core.
+  // The core doesn't count a Ready that the bug created.
   raft.onPersisted(ready.number);
   expect(persisted).toEqual([7]);
 });

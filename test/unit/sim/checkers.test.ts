@@ -1,4 +1,4 @@
-/** Each rule of the safety checkers, on the shortest story that breaks it. */
+/** Each safety checker rule, on the shortest scenario that violates it. */
 import { expect, test } from 'vitest';
 import { NO_PLACEMENTS } from '../../../src/base/index.js';
 import { SafetyCheckers } from '../../sim/checks/checkers.js';
@@ -25,7 +25,7 @@ function story() {
   };
 }
 
-test('a quiet story has no violation', () => {
+test('an uneventful scenario has no violation', () => {
   const s = story();
   s.lead(1, 1);
   s.lead(1, 1);
@@ -58,14 +58,14 @@ test('S1 two leaders in one term', () => {
   expect(() => s.checkers.check()).toThrow(/S1/);
 });
 
-test('S2 one index and term with other bytes', () => {
+test('S2 the same index and term with different bytes', () => {
   const s = story();
   s.append(1, entry(1, 1, 'a'));
   s.append(2, entry(1, 1, 'b'));
   expect(s.checkers.violation).toMatch(/S2/);
 });
 
-test('S2 one index and term with another entry before it', () => {
+test('S2 the same index and term with a different preceding entry', () => {
   const s = story();
   s.append(1, entry(1, 1), entry(2, 3));
   s.append(2, entry(1, 2), entry(2, 3));
@@ -89,7 +89,7 @@ test('S3 another replica commits another entry', () => {
   expect(s.checkers.violation).toMatch(/S3/);
 });
 
-test('S4 a leader without what is committed', () => {
+test('S4 a leader that lacks a committed entry', () => {
   const s = story();
   s.append(1, entry(1, 1, 'a'));
   s.commit(1, 1);
@@ -177,7 +177,7 @@ test('after a restart the uncommitted tail is not held against a replica', () =>
   s.append(1, entry(1, 1), entry(2, 1), entry(3, 2));
   s.commit(1, 1);
   s.checkers.onRestart(1);
-  // Entry 3 of term 2 was lost, entry 2 was not: that entry 4 follows something else is no contradiction.
+  // Entry 3 of term 2 was lost but entry 2 wasn't, so it is legal for entry 4 to follow a different entry.
   s.append(1, entry(3, 1), entry(4, 1));
   s.apply(1, entry(1, 1));
   expect(s.checkers.violation).toBe(null);

@@ -1,4 +1,4 @@
-/** A key may be gone without a client's doing where its eviction is on record, and nowhere else. */
+/** A key may disappear without a client's action only if its eviction is on record. */
 import { expect, test } from 'vitest';
 import { checkHistory } from '../../../chaos/history/check-history.js';
 import { toOperation } from '../../../chaos/history/evictions.js';
@@ -12,7 +12,7 @@ interface Told {
 }
 type Step = readonly [HistoryOp | 'evicted', Told];
 
-/** One step after the other, a millisecond each; null when an order explains them. */
+/** Runs the steps in sequence, one millisecond each. Returns null if some order explains them. */
 function problem(...steps: readonly Step[]): string | null {
   const history = new History();
   const evictions = steps.flatMap(([op, { value = null, output = null, unknown = false, ttlMs = 0 }], i) => {
@@ -42,10 +42,10 @@ test('E92 a value that vanished is legal only where it was evicted', () => {
   for (const finding of findings) {
     expect(problem(written, finding)).toContain('no order explains');
     expect(problem(written, evicted('a'), finding)).toBe(null);
-    // Another value's eviction excuses nothing, nor does one of before.
+    // Neither another value's eviction nor an earlier eviction explains the absence.
     expect(problem(written, evicted('b'), finding)).toContain('no order explains');
     expect(problem(written, evicted('a'), written, finding)).toContain('no order explains');
-    // And one that comes later explains no absence of before.
+    // A later eviction doesn't explain an earlier absence either.
     expect(problem(written, finding, evicted('a'))).toContain('no order explains');
   }
 });
@@ -57,7 +57,7 @@ test('what was evicted stays gone, and no other value shows', () => {
   expect(problem(written, again, evicted('b'), ['get', { output: 'a' }])).toContain('no order explains');
 });
 
-test('a counter begins anew once it was evicted, and only then', () => {
+test('a counter restarts only after it was evicted', () => {
   const count = (output: number): Step => ['incr', { value: 1, output }];
   expect(problem(count(1), count(2), count(1))).toContain('no order explains');
   expect(problem(count(1), count(2), evicted('2'), count(1))).toBe(null);
@@ -65,7 +65,7 @@ test('a counter begins anew once it was evicted, and only then', () => {
   expect(problem(count(1), count(2), evicted('1'), count(1))).toContain('no order explains');
 });
 
-test('the eviction of a counter tells whether an INCR of unknown outcome was applied', () => {
+test("a counter's eviction reveals whether an INCR with an unknown outcome was applied", () => {
   const start: readonly Step[] = [
     ['incr', { value: 1, output: 1 }],
     ['incr', { value: 1, unknown: true }],
@@ -73,12 +73,12 @@ test('the eviction of a counter tells whether an INCR of unknown outcome was app
   expect(problem(...start, evicted('2'), ['get', {}])).toBe(null);
   expect(problem(...start, evicted('1'), ['get', {}])).toBe(null);
   expect(problem(...start, evicted('3'), ['get', {}])).toContain('no order explains');
-  // Applied behind the eviction.
+  // Applied after the eviction.
   expect(problem(...start, evicted('1'), ['get', { output: '1' }])).toBe(null);
   expect(problem(...start, evicted('2'), ['get', { output: '1' }])).toContain('no order explains');
 });
 
-test('an eviction may be committed after the end of its item, which no client may see by then', () => {
+test('an eviction may be committed after its item has expired, when no client may see the item', () => {
   const written: Step = ['put', { value: 'a', ttlMs: 0.1 }];
   expect(problem(written, evicted('a'))).toBe(null);
   expect(problem(written, evicted('b'))).toContain('no order explains');

@@ -1,4 +1,4 @@
-/** Keys may go early or late by as much as clocks jumped that a leader had to believe, and by no more. */
+/** Keys may expire early or late by at most the clock jumps that a leader had to trust. */
 import { expect, test } from 'vitest';
 import { LogClock } from '../../../src/group/log-clock.js';
 import { expiryBounds } from '../../sim/faults/expiry-bounds.js';
@@ -8,7 +8,7 @@ import type { HistoryLine } from '../../../chaos/history/history-record.js';
 const TTL_MS = 870;
 const HOUR_MS = 3_600_000;
 const NO_JUMPS = { aheadMs: 0, behindMs: 0 };
-/** What was written at 0 is read so much later. */
+/** Whether `output` is allowed for a key that was written at 0 and read `afterMs` later. */
 function isAllowed(output: string | null, afterMs: number, bounds: ReturnType<typeof expiryBounds>): boolean {
   const line = { client: 1, key: 'k', expected: null, status: 'ok' } as const;
   const lines: HistoryLine[] = [
@@ -18,14 +18,14 @@ function isAllowed(output: string | null, afterMs: number, bounds: ReturnType<ty
   return checkKey(lines, { bounds }).kind === 'linearizable';
 }
 
-test('a time that one clock put an hour ahead stands still between leaders: a key stays for long', () => {
-  // The last entry was stamped an hour ahead. 25 s later somebody leads again, and nothing was stamped in between.
+test('time that one clock moved an hour ahead stalls between leaders, so a key lives longer', () => {
+  // The last entry was stamped an hour ahead. A new leader is elected 25 s later, and nothing was stamped in between.
   const stampMs = 1_000_000 + HOUR_MS;
   const clock = new LogClock();
   clock.restart(stampMs, 1_025_000, 50_000);
   expect(clock.now(50_000, 1_025_000)).toBe(stampMs);
   expect(clock.now(50_100, 1_025_100)).toBeLessThan(stampMs + TTL_MS);
-  // Time goes on with that leader, though: the key's end comes by its clock, a tenth slower.
+  // Time advances under that leader, though. The key expires by its clock, which runs 10% slower.
   expect(clock.now(51_000, 1_026_000)).toBeGreaterThan(stampMs + TTL_MS);
 
   const bounds = expiryBounds(['clock_jump', 'long_crash'], { aheadMs: HOUR_MS, behindMs: 0 });
@@ -40,7 +40,7 @@ test('a jump of seconds excuses seconds, early and late', () => {
   expect(isAllowed(null, 1, bounds)).toBe(true);
 });
 
-test('no jump, and none that a majority in sight does not share, excuses anything', () => {
+test('nothing is excused without a jump, or by a jump that a reachable majority does not share', () => {
   const jumped = { aheadMs: HOUR_MS, behindMs: HOUR_MS };
   for (const bounds of [
     expiryBounds(['clock_jump', 'clock', 'transfer'], jumped),

@@ -1,7 +1,7 @@
 /**
- * A node that is no node: RESP over one Map that all machines share, so that it is linearizable by construction.
- * With it the simulator proves itself: clients, faults, history and checkers must find nothing wrong with it, and
- * must find each of the lies that it can be told to tell.
+ * A fake node that serves RESP from one Map shared by all machines, so it is linearizable by construction. It tests the
+ * simulator itself: the clients, faults, history and checkers must find nothing wrong with it, and must catch each lie
+ * that it can be configured to tell.
  */
 import { refuseUninitialised } from '../../../src/api/index.js';
 import { Prng } from '../../../src/base/index.js';
@@ -25,7 +25,7 @@ export type Lie = (typeof LIES)[number];
 /** How often a node lies when it could. */
 const LIE_CHANCE = 0.03;
 const GROUP = 1;
-/** Nodes from here on hold none, as in a cluster that is larger than its groups. */
+/** Nodes beyond this count hold no replica, as in a cluster that is larger than its groups. */
 const REPLICAS = 3;
 
 /** Node N has replica N of every group. */
@@ -97,7 +97,7 @@ class FakeNode implements Node {
       withoutLogins(
         (method, request, reply) => {
           if (method === 'verify') {
-            // One map for all: there is nothing to compare.
+            // All nodes share one map, so there is nothing to compare.
             const { group } = request as ControlMethods['verify']['request'];
             return reply(null, { group, index: 1, differsFrom: 0, replicas: [] } as never);
           }
@@ -120,7 +120,7 @@ class FakeNode implements Node {
     this.ports.timers.after(5, done);
   }
 
-  /** It has none. */
+  /** This node has no change feed. */
   feed(): null {
     return null;
   }
@@ -198,7 +198,7 @@ class FakeNode implements Node {
     const cell = cells.get(key);
     const early = this.lies('early_expiry') ? 900 : 0;
     const current = cell !== undefined && now < cell.expiresMs - early ? cell.value : null;
-    // What one node saw as gone must be gone for the others, whose clocks differ.
+    // A key that one node saw as expired must be expired on the others, whose clocks differ.
     if (current === null) cells.delete(key);
     const write = (next: string | null, expiresMs = Infinity): void => {
       previous.set(key, current ?? 'none');
@@ -241,7 +241,7 @@ class FakeNode implements Node {
     const { observer } = this.ports;
     const index = ++this.database.index;
     const entry = { index, term: 1, kind: 0, data: Buffer.from(value) };
-    // One replica writes for all; the other nodes' word on the state comes late and only about the hash.
+    // One replica writes for all. The other nodes report their state late, and only its hash.
     observer?.onAppend(1, GROUP, 1, [entry]);
     observer?.onCommit(1, GROUP, 1, index, 1);
     observer?.onApply(1, GROUP, 1, entry, () => `state ${index}`);

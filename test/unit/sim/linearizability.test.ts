@@ -1,6 +1,6 @@
 /**
- * The checker is proven on histories whose verdict a person can see, and on random small ones against a second
- * implementation that tries every order.
+ * Tests the checker on histories with an obvious verdict, and on small random ones against a second implementation that
+ * tries every order.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -54,7 +54,7 @@ const incr = (a: number, b: number | null, output: number): HistoryLine =>
 const cas = (a: number, b: number | null, expectedVersion: number, rest: Partial<HistoryLine>): HistoryLine =>
   op('cas', a, b, { value: 'c', expected_version: expectedVersion, ...rest });
 
-/** Histories in which answers tell versions. */
+/** Histories whose responses include versions. */
 const VERSIONED_GOOD: Record<string, HistoryLine[]> = {
   'versions grow, also across a deletion': [
     put(0, 1, 'a', { version: 3 }),
@@ -310,7 +310,7 @@ test('history lines survive a round trip, and malformed ones are named', () => {
   expect(() => decodeHistory(encodeHistory([{ ...lines[0]!, return_ns: null }]))).toThrow(/line 1/);
 });
 
-test('random histories get the verdict of trying every order', () => {
+test('random histories get the same verdict as a brute-force search', () => {
   const prng = new Prng(11);
   const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
   for (let round = 0; round < 3000; round++) {
@@ -319,12 +319,12 @@ test('random histories get the verdict of trying every order', () => {
     verdicts[verdict]++;
     expect(verdict === 'linearizable', JSON.stringify(lines)).toBe(anyOrder(lines, ABSENT));
   }
-  // Both verdicts must be common, or the comparison says little.
+  // Both verdicts must be common, or the comparison proves little.
   expect(verdicts.linearizable).toBeGreaterThan(500);
   expect(verdicts.violation).toBeGreaterThan(500);
 });
 
-test('random histories with versions get the verdict of trying every order', () => {
+test('random histories with versions get the same verdict as a brute-force search', () => {
   const prng = new Prng(12);
   const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
   for (let round = 0; round < 4000; round++) {
@@ -338,8 +338,8 @@ test('random histories with versions get the verdict of trying every order', () 
 });
 
 /**
- * What a store did one operation after another, told with calls that overlap, some outcomes unknown, and often with
- * one version told wrongly: so that both verdicts are common, and violations are near misses.
+ * A store's sequential operations, recorded as overlapping calls. Some outcomes are unknown, and one version is often
+ * wrong, so both verdicts are common and violations are near misses.
  */
 function versionedHistory(prng: Prng, count: number): HistoryLine[] {
   let value: string | null = null;
@@ -418,7 +418,10 @@ function randomHistory(prng: Prng, count: number): HistoryLine[] {
   });
 }
 
-/** Every order that respects real time, and every choice of unknown operations: exponential, and plain to see. */
+/**
+ * Tries every order that respects real time, and every subset of unknown operations. Exponential, but obviously
+ * correct.
+ */
 function anyOrder(left: readonly HistoryLine[], state: KeyState): boolean {
   if (left.every((o) => o.status === 'unknown')) return true;
   const untilNs = Math.min(...left.map((o) => o.return_ns ?? Infinity));

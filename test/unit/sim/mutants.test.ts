@@ -1,4 +1,4 @@
-/** The mutants' list fits the source of today, and only a checker's word counts as a catch. */
+/** The mutant list matches the current source, and only a checker's report counts as a catch. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { InvariantError } from '../../../src/base/index.js';
@@ -17,14 +17,14 @@ function sourceOf(file: string): string {
 }
 
 describe('the list', () => {
-  it('has at least 24 mutants, each with a name of its own', () => {
+  it('has at least 24 mutants, each with a unique name', () => {
     const names = MUTANTS.map((mutant) => mutant.name);
     expect(names.length).toBeGreaterThanOrEqual(24);
     expect(new Set(names).size).toBe(names.length);
   });
 
   for (const mutant of MUTANTS) {
-    it(`${mutant.name} finds its place in the source, once, and changes it`, () => {
+    it(`${mutant.name} matches the source exactly once, and changes it`, () => {
       const changed = new Map<string, string>();
       for (const edit of editsOf(mutant)) {
         expect(edit.file).toMatch(/^src\/.*\.ts$/);
@@ -40,11 +40,11 @@ describe('the list', () => {
 describe('plant', () => {
   const edit = { file: 'a.ts', find: 'x < y', replace: 'x <= y' };
 
-  it('replaces the one place', () => {
+  it('replaces the single match', () => {
     expect(plant('if (x < y) stop();', edit)).toBe('if (x <= y) stop();');
   });
 
-  it('fails when the place is gone', () => {
+  it('fails when there is no match', () => {
     expect(() => plant('if (x > y) stop();', edit)).toThrow('a.ts: the place to edit is gone');
   });
 
@@ -54,7 +54,7 @@ describe('plant', () => {
 });
 
 describe('a catch', () => {
-  it('is the word of a checker, by name', () => {
+  it('is a report from a named checker', () => {
     expect(judgeNodeRun('SafetyViolation: S1: replicas 1 and 2 both lead')?.checker).toBe(
       'one leader a term',
     );
@@ -64,7 +64,7 @@ describe('a catch', () => {
     expect(judgeThrown(new RaftViolation('log matching', 'two logs differ'))?.checker).toBe('log matching');
   });
 
-  it('is neither an assertion, nor a node that ended, nor lack of time, nor a search that gave up', () => {
+  it('is not an assertion, a node crash, a timeout or an abandoned search', () => {
     expect(judgeNodeRun('InvariantError: commit 7 beyond the log\n    at x')).toBe(null);
     expect(judgeNodeRun('NodeFailure: node 2 ended: disk')).toBe(null);
     expect(judgeNodeRun('LivenessFailure: after 30000 ms without faults: 2 leaders')).toBe(null);

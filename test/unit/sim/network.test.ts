@@ -1,6 +1,6 @@
 /**
- * Goal: the simulated network does to each kind of traffic what it says and no more, tells both sides of a broken
- * link, and is a function of its seed. What it shares with TCP is in the conformance suites.
+ * The simulated network affects each kind of traffic exactly as configured, notifies both sides of a broken link, and
+ * is deterministic for a seed. The conformance suites cover what it shares with TCP.
  */
 import { describe, expect, it } from 'vitest';
 import { Prng, type NodeId } from '../../../src/base/index.js';
@@ -94,7 +94,7 @@ describe('simulated raft frames', () => {
     expect(b.numbers).toEqual(ascending(200));
   });
 
-  it('are poisoned after delivery, so that a kept view shows', () => {
+  it('are poisoned after delivery, to expose a retained view', () => {
     const world = new World();
     const [a, b] = world.pair('raft');
     a.network.send(2, 'raft', Uint8Array.of(5, 5));
@@ -104,7 +104,7 @@ describe('simulated raft frames', () => {
 });
 
 describe('simulated ordered frames', () => {
-  it('arrive in order until a reset, are lost then, and both sides are told', () => {
+  it('arrive in order until a reset, which drops them and notifies both sides', () => {
     const world = new World({ delayMs: [1, 9] });
     const [a, b] = world.pair('forward');
     world.network.setQuality({ resetChance: 0.02 });
@@ -146,7 +146,7 @@ describe('partitions', () => {
     expect(b.numbers).toEqual([0, 1, 2]);
   });
 
-  it('drop what was under way when they began', () => {
+  it('drop what was in flight when they began', () => {
     const world = new World({ delayMs: [50, 60] });
     const [a, b] = world.pair('raft');
     sendNumbers(a, 2, 'raft', 10);
@@ -173,7 +173,7 @@ describe('partitions', () => {
 });
 
 describe('the death of a node', () => {
-  it('breaks its links, frees its address, and its next life is let in', () => {
+  it('breaks its links, frees its address, and lets its next incarnation connect', () => {
     const world = new World();
     const [a, b] = world.pair('forward');
     world.loop.kill(b.owner);
@@ -190,7 +190,7 @@ describe('the death of a node', () => {
     expect(next.numbers).toEqual(ascending(5));
   });
 
-  it('E24 raft frames of a life that ended do not reach those who know the next', () => {
+  it('E24 raft frames from a dead incarnation do not reach peers that know the next one', () => {
     const world = new World({ reorder: 1, reorderMs: 5000 });
     const [a, b] = world.pair('raft');
     sendNumbers(b, 1, 'raft', 100);
@@ -233,7 +233,7 @@ describe('the death of a node', () => {
 });
 
 describe('streams and calls', () => {
-  it('cut bytes at random places and lose none', () => {
+  it('split bytes at random positions and lose none', () => {
     const world = new World({ piecesMax: 5 });
     const pieces: number[] = [];
     const got: number[] = [];
@@ -262,7 +262,7 @@ describe('streams and calls', () => {
     expect(pieces.length).toBeGreaterThan(60);
   });
 
-  it('of a client that is cut off wait, in order, the news of an end too, and new ones get no answer', () => {
+  it('of a partitioned client wait in order, including the close, and new ones get no response', () => {
     const world = new World();
     const client = world.loop.owner();
     const got: number[] = [];
@@ -301,7 +301,7 @@ describe('streams and calls', () => {
     expect(serverCloses).toBe(1);
   });
 
-  it('of a client that was cut off may be broken for both sides, with all that was on its way', () => {
+  it('of a partitioned client may break on both sides, losing everything in flight', () => {
     const world = new World();
     const client = world.loop.owner();
     const told: string[] = [];

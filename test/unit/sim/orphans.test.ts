@@ -1,4 +1,4 @@
-/** The rule S8, on the shortest stories that keep it and break it: nodes, links and group 0's word are made up here. */
+/** Rule S8, on the shortest scenarios that satisfy and violate it. Nodes, links and the meta group's state are fake. */
 import { expect, test } from 'vitest';
 import { EMPTY_META, type MetaReplica, type MetaState, type Plan } from '../../../src/meta/index.js';
 import { LEARNER_MS_MAX, Orphans, REPLICA_MS_MAX, type OrphanWorld } from '../../sim/checks/orphans.js';
@@ -6,7 +6,7 @@ import { LEARNER_MS_MAX, Orphans, REPLICA_MS_MAX, type OrphanWorld } from '../..
 const STEP_MS = 250;
 const replicaOn = (node: number, isLearner = false): MetaReplica => ({ replica: node, node, isLearner });
 
-/** Group 0 is on node 1; shard 1 is led there, and has what is given. */
+/** The meta group is on node 1, which also leads shard 1. That shard has the given replicas. */
 function stateOf(replicas: readonly MetaReplica[], plans: readonly Plan[] = []): MetaState {
   const members = { configurationVersion: 1, highestId: 3, replicas };
   return {
@@ -75,7 +75,7 @@ class Story {
       network: { isCut: (from: number, to: number) => this.isCut && from !== to },
       cluster: { machines, status, highestGroup: 1 },
       truth,
-      // Of machines and their status only what is looked at.
+      // Has only the machine and status fields that the checker reads.
     } as unknown as OrphanWorld);
   }
 
@@ -88,13 +88,13 @@ class Story {
   }
 }
 
-test('members may stay for ever', () => {
+test('members may stay forever', () => {
   const story = new Story();
   story.run(10 * LEARNER_MS_MAX);
   expect(story.missing).toBe(null);
 });
 
-test('S8 a replica that is no member has some seconds, as long as its node is in touch', () => {
+test('S8 a non-member replica gets a few seconds while its node is reachable', () => {
   const story = new Story();
   story.holders = [1, 2, 3];
   story.run(REPLICA_MS_MAX);
@@ -106,7 +106,7 @@ test('S8 a replica that is no member has some seconds, as long as its node is in
   expect(() => story.run(2 * STEP_MS)).toThrow(/^S8: n3 has replica 3 of group 1, which is no member/);
 });
 
-test('one that an open move names may wait', () => {
+test('a replica that an open move names may wait', () => {
   const story = new Story();
   story.holders = [1, 2, 3];
   story.state = stateOf([replicaOn(1), replicaOn(2)], [PLAN]);

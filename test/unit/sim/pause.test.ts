@@ -1,8 +1,8 @@
-/** A process that stands still does nothing and misses nothing; what comes meanwhile waits, in order. */
+/** A paused process does nothing and misses nothing. Events that arrive meanwhile wait in order. */
 import { expect, test } from 'vitest';
 import { SimLoop, WORLD } from '../../sim/world/loop.js';
 
-test('what comes due while a process stands still runs when it goes on, in order', () => {
+test('work that comes due while a process is paused runs in order when it resumes', () => {
   const loop = new SimLoop();
   const [a, b] = [loop.owner(), loop.owner()];
   const told: string[] = [];
@@ -31,7 +31,7 @@ test('what comes due while a process stands still runs when it goes on, in order
   ]);
 });
 
-test('a process that is killed while it stands still does not come back', () => {
+test('a process that is killed while paused does not come back', () => {
   const loop = new SimLoop();
   const owner = loop.owner();
   let ran = 0;

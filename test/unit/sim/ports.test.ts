@@ -25,7 +25,7 @@ test('a step of the wall clock does not touch the monotonic one', () => {
   expect(clock.monoMs()).toBe(0);
 });
 
-test('timers end with their life, and a cancelled one stays silent', () => {
+test('timers end with their process, and a canceled one never fires', () => {
   const loop = new SimLoop();
   const owner = loop.owner();
   const timers = new NodeTimers(loop, owner, new NodeClock(loop, 1, 0), 'timer');

@@ -1,6 +1,6 @@
 /**
- * Keys of simulator runs with so many unknown outcomes that a search by placing and taking back got lost in them. They
- * must be decided in a few steps, and so must each of them with one read told wrongly.
+ * Key histories from simulator runs with so many unknown outcomes that a backtracking search got lost in them. Each
+ * must be decided in a few steps, even with one read falsified.
  */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
@@ -20,7 +20,7 @@ for (const name of ['register-many-unknown', 'expiring-many-unknown']) {
     expect(checkKey(recorded(name), { bounds: BOUNDS, stepsMax: STEPS_MAX }).kind).toBe('linearizable');
   });
 
-  test(`${name} with one read of what nobody wrote is a violation`, () => {
+  test(`${name} with one read of a value that was never written is a violation`, () => {
     const lines = recorded(name);
     const reads = lines.map((_, i) => i).filter((i) => lines[i]?.op === 'get');
     expect(reads.length).toBeGreaterThan(5);

@@ -22,7 +22,7 @@ const REPLIES = [
   { kind: 'array', items: [] },
 ];
 
-test('replies come out the same wherever the bytes are cut', () => {
+test('replies are parsed the same way wherever the bytes are split', () => {
   for (let cut = 0; cut <= BYTES.length; cut++) {
     const replies = new RespReplies();
     expect([...replies.push(BYTES.subarray(0, cut)), ...replies.push(BYTES.subarray(cut))]).toEqual(REPLIES);
@@ -31,7 +31,7 @@ test('replies come out the same wherever the bytes are cut', () => {
   expect([...BYTES].flatMap((byte) => bytewise.push(Uint8Array.of(byte)))).toEqual(REPLIES);
 });
 
-test('bytes that are no reply are an error', () => {
+test('bytes that are not a reply are an error', () => {
   expect(() => new RespReplies().push(Buffer.from('HTTP/1.1 200\r\n'))).toThrow(/no RESP reply/);
 });
 
@@ -39,7 +39,7 @@ test('requests are arrays of bulk strings', () => {
   expect(Buffer.from(encodeRequest(['GET', 'k'])).toString()).toBe('*2\r\n$3\r\nGET\r\n$1\r\nk\r\n');
 });
 
-test('E71 only refusals before the append count as failed; what may have happened is unknown', () => {
+test('E71 only rejections before the append count as failed; what may have happened is unknown', () => {
   const status = (text: string) => interpretReply(get('k'), { kind: 'error', text })?.status ?? null;
   expect(status('TRYAGAIN overloaded')).toBe('fail');
   expect(status('CLUSTERDOWN no leader')).toBe('fail');

@@ -1,4 +1,4 @@
-/** The shrinker finds the few faults that a failure takes, on stand-ins for a run whose answer is known. */
+/** The shrinker finds the few faults that a failure needs, using fake runs with known answers. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { shrink } from '../../sim/random-runs/shrink.js';
@@ -6,7 +6,7 @@ import { shrink } from '../../sim/random-runs/shrink.js';
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1);
 const never = (): boolean => false;
 
-test('a failure that takes no fault at all is told after one run', () => {
+test('a failure that needs no fault is reported after one run', () => {
   expect(shrink(upTo(20), () => true, never)).toEqual({ faults: [], runs: 1, isMinimal: true });
 });
 
@@ -27,7 +27,7 @@ test('any few faults of many are found, in their order', () => {
   }
 });
 
-test('what is left cannot spare a single fault, even when fewer of others would do', () => {
+test('every remaining fault is needed, even if a smaller set of other faults would also fail', () => {
   // Either 3 and 5 together, or 8 alone, or any seven.
   const fails = (faults: readonly number[]): boolean =>
     (faults.includes(3) && faults.includes(5)) || faults.includes(8) || faults.length >= 7;
@@ -36,7 +36,7 @@ test('what is left cannot spare a single fault, even when fewer of others would 
   for (const spared of faults) expect(fails(faults.filter((fault) => fault !== spared))).toBe(false);
 });
 
-test('when time is over it tells what it has, and that this need not be all', () => {
+test('when time runs out, it reports its result so far as possibly incomplete', () => {
   let runs = 0;
   const found = shrink(
     upTo(40),

@@ -1,4 +1,7 @@
-/** The simulator's own proof: an honest stand-in passes under every fault, a lying one is caught, a seed repeats. */
+/**
+ * Tests the simulator itself: an honest fake node passes under every fault, a lying one is caught, and a seed is
+ * repeatable.
+ */
 import { expect, test } from 'vitest';
 import { Batch, describeRun, MARKS_AFTER_MS, OPERATIONS_TARGET } from '../../sim/random-runs/batch.js';
 import { DAMAGE_KINDS, FAULT_KINDS, HAND_OVER_KINDS } from '../../sim/faults/fault-plan.js';
@@ -7,7 +10,10 @@ import { runSimulation, type RunReport } from '../../sim/random-runs/run.js';
 import { SdkCounters } from '../../sim/clients/sdk-client.js';
 import { fakeNodes, LIES, type Lie } from './fake-node.js';
 
-/** The stand-in speaks RESP alone, knows no transactions, no SCAN and no settings, has no disk, one leader and one address for ever, and believes its clocks. */
+/**
+ * The fake node serves only RESP, without transactions, SCAN or settings. It has no disk, never changes its leader or
+ * address, and trusts its clocks.
+ */
 const SWARM = {
   clients: { resp: 5, sdk: 0, scanners: 0 },
   transactionClients: 0,
@@ -19,7 +25,7 @@ const FAULTS = FAULT_KINDS.filter(
   (kind) => !['clock_jump', 'change_addresses', ...DAMAGE_KINDS, ...HAND_OVER_KINDS].includes(kind),
 );
 
-/** The lie that shows least, about values that expire, is caught in one of three. */
+/** The subtlest lie, about expiring values, is caught in one of three runs. */
 const LYING_SEEDS_MAX = 12;
 
 function run(seed: number, lie: Lie | null = null): RunReport {
@@ -34,7 +40,7 @@ test('an honest node passes under faults', () => {
   }
 });
 
-test('a seed gives the same trace twice, another seed another', () => {
+test('a seed gives the same trace twice, and a different seed gives a different trace', () => {
   const first = run(7);
   const second = run(7);
   expect(second.traceHash).toBe(first.traceHash);
@@ -77,7 +83,7 @@ test('a batch of five minutes fails when a required mark was never hit', () => {
   expect(batch.shortcomings()).toEqual([]);
 });
 
-test('a batch tells whether a core does as much as it should', () => {
+test('a batch reports whether a core reaches its throughput target', () => {
   const report = run(1);
   const count = report.acknowledged + report.failed + report.unknown;
   const batch = new Batch();
@@ -89,7 +95,7 @@ test('a batch tells whether a core does as much as it should', () => {
   expect(batch.targetLines()[1]).toMatch(/target of 20 faults a processor second: (reached|missed)/);
 });
 
-test('a subset of a run’s faults plays these alone, and the same ones give the same trace', () => {
+test("a subset of a run's faults plays only those faults, and the same subset gives the same trace", () => {
   const whole = run(3);
   const few = new Set(whole.faults.slice(0, 2).map(({ number }) => number));
   const play = (): RunReport =>

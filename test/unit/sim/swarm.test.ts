@@ -1,4 +1,4 @@
-/** What a seed draws: the same every time, varied over seeds, and never more than what must be survived. */
+/** What a seed generates is repeatable, varies across seeds, and never exceeds what the cluster must survive. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DAMAGE_KINDS, FAULT_KINDS, planFaults, type FaultKind } from '../../sim/faults/fault-plan.js';
@@ -9,7 +9,7 @@ const draw = (seed: number, only: readonly FaultKind[] | null = null, fixed: Par
 const SEEDS = Array.from({ length: 400 }, (_, i) => i + 1);
 const isDamage = (kind: FaultKind): boolean => (DAMAGE_KINDS as readonly FaultKind[]).includes(kind);
 
-test('a seed draws the same swarm every time, and its line tells all of it', () => {
+test('a seed draws the same swarm every time, and its summary line describes all of it', () => {
   expect(draw(5)).toEqual(draw(5));
   const swarm = draw(5);
   const line = describeSwarm(swarm);
@@ -30,7 +30,7 @@ test('over many seeds every kind of fault is on and off, and every profile and s
   expect(swarms.some(({ isWeakLeftOut }) => isWeakLeftOut)).toBe(true);
 });
 
-test('disks are damaged on one machine only, and only where a majority is left without it', () => {
+test('disks are corrupted on only one machine, and only if a majority remains without it', () => {
   for (const swarm of SEEDS.map((seed) => draw(seed))) {
     if (swarm.kinds.some(isDamage)) expect(swarm.weakMachine).not.toBe(null);
     if (swarm.weakMachine === null) continue;
@@ -48,7 +48,7 @@ test('there is a fault to play, whatever was drawn, and a lone node gets none th
   expect(draw(1, ['partition'], { nodes: 1, replicas: 1 }).kinds).toEqual(['crash']);
 });
 
-test('what is asked for is what is drawn', () => {
+test('requested values override random ones', () => {
   expect(draw(3, ['pause', 'transfer'], { nodes: 5 })).toMatchObject({
     kinds: ['pause', 'transfer'],
     nodes: 5,
@@ -57,7 +57,7 @@ test('what is asked for is what is drawn', () => {
   expect(draw(3, ['flip_log'], { nodes: 3 }).weakMachine).not.toBe(null);
 });
 
-test('a plan has its faults in order, at the rate asked for, each with numbers of its own', () => {
+test('a plan has its faults in order, at the requested rate, each with its own numbers', () => {
   const plan = planFaults(new Prng(7), ['crash', 'pause'], 2, 60_000);
   expect(plan.map(({ number }) => number)).toEqual(plan.map((_, i) => i + 1));
   expect(plan.every((fault, i) => i === 0 || fault.atMs >= (plan[i - 1]?.atMs ?? 0))).toBe(true);
@@ -65,7 +65,7 @@ test('a plan has its faults in order, at the rate asked for, each with numbers o
   expect(plan.length).toBeGreaterThan(90);
   expect(plan.length).toBeLessThan(150);
   expect(new Set(plan.map(({ prng }) => prng.u32())).size).toBe(plan.length);
-  // Leaving some out moves nobody: the others keep their times and their numbers.
+  // Omitting some faults doesn't change the times or numbers of the others.
   const again = planFaults(new Prng(7), ['crash', 'pause'], 2, 60_000).filter(({ number }) => number > 5);
   expect(again.map(({ atMs }) => atMs)).toEqual(plan.slice(5).map(({ atMs }) => atMs));
 });

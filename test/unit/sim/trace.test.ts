@@ -1,4 +1,4 @@
-/** The trace for a model check: its form, that it follows from what went before, and that all that matters is in it. */
+/** The trace for model checking: its format, that each line follows from the earlier ones, and that it is complete. */
 import { describe, expect, it } from 'vitest';
 import { checkTrace } from '../../sim/trace/check-trace.js';
 import { traceRun } from '../../sim/trace/trace-run.js';
@@ -26,7 +26,7 @@ function indexOf(lines: readonly string[], name: string, role = ''): number {
 }
 
 describe('a trace', () => {
-  it('follows line by line from what went before', () => {
+  it('follows line by line from the earlier lines', () => {
     for (const seed of SEEDS) checkTrace(makeTrace(seed));
   });
 
@@ -64,18 +64,18 @@ describe('a trace', () => {
     expect(new Set(times).size).toBe(EVENTS);
   });
 
-  it('is the same for the same seed, another for another', () => {
+  it('is the same for the same seed, and differs for another', () => {
     expect(makeTrace(3)).toEqual(makeTrace(3));
     expect(makeTrace(3)).not.toEqual(makeTrace(4));
   });
 
-  it('speaks of no prevotes and read rounds, with PreVote or without', () => {
+  it('contains no prevotes or read rounds, with or without PreVote', () => {
     for (const line of [...makeTrace(1), ...makeTrace(1, true)]) {
       expect(line).not.toMatch(/PreVote|PreCandidate|ReadIndex|round|Timeout/i);
     }
   });
 
-  it('has every field of the form', () => {
+  it('has every field of the format', () => {
     const append = makeTrace(1).find((line) => line.includes('"MsgApp"')) ?? '';
     const { event } = JSON.parse(append) as { event: Record<string, object> };
     expect(Object.keys(event)).toEqual(['name', 'nid', 'state', 'role', 'log', 'conf', 'msg', 'prop']);
@@ -91,29 +91,29 @@ describe('a trace', () => {
 describe('the check of a trace', () => {
   const lines = makeTrace(2);
 
-  it('refuses a message that nobody sent', () => {
+  it('rejects a message that nobody sent', () => {
     const at = indexOf(lines, 'ReceiveAppendEntriesRequest');
     const broken = changed(lines, at, ({ event }) => (event.msg = { ...event.msg, entries: 99 }));
     expect(() => checkTrace(broken)).toThrow('received what nobody sent');
   });
 
-  it('refuses a leader without a majority of votes', () => {
+  it('rejects a leader without a majority of votes', () => {
     const at = lines.findLastIndex(
       (line, i) => i < indexOf(lines, 'BecomeLeader') && line.includes('"ReceiveRequestVoteResponse"'),
     );
     expect(() => checkTrace(lines.toSpliced(at, 1))).toThrow('a majority voted');
   });
 
-  it('refuses a commit index that no majority acknowledged', () => {
+  it('rejects a commit index that no majority acknowledged', () => {
     const at = indexOf(lines, 'ReceiveAppendEntriesResponse', 'StateLeader');
     expect(() => checkTrace(lines.toSpliced(at, 1))).toThrow('as far as a majority acknowledged');
   });
 
-  it('refuses a replica that never started', () => {
+  it('rejects a replica that never started', () => {
     expect(() => checkTrace(lines.slice(1))).toThrow('did not start');
   });
 
-  it('refuses a commit index that falls', () => {
+  it('rejects a decreasing commit index', () => {
     const at = indexOf(lines, 'Commit') + 1;
     const broken = changed(lines, at, ({ event }) =>
       Object.assign(event, { state: { term: 2, vote: '2', commit: 0 } }),

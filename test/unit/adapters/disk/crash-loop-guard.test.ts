@@ -1,4 +1,4 @@
-/** A store whose damaged files crash the process is refused after two crashes. */
+/** A store whose corrupt files crash the process is rejected after two crashes. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,9 @@ import { CrashLoopGuard, levelStores } from '../../../../src/adapters/disk/level
 const KEYS = 100;
 const ROUNDS = 4;
 
-/** Each opening makes a table of what the one before logged; with the last one there are as many as LevelDB merges. */
+/**
+ * Each open turns the previous one's log into a table. After the last, there are enough tables for LevelDB to merge.
+ */
 async function makeTables(store: string): Promise<void> {
   for (let round = 0; round < ROUNDS; round++) {
     const level = new ClassicLevel(store, { compression: false });
@@ -24,7 +26,7 @@ async function makeTables(store: string): Promise<void> {
   }
 }
 
-/** One key of each table comes out of order. */
+/** Puts one key of each table out of order. */
 function damageTables(store: string): void {
   for (const name of readdirSync(store).filter((file) => file.endsWith('.ldb'))) {
     const bytes = readFileSync(path.join(store, name));
@@ -39,7 +41,7 @@ function openElsewhere(store: string): string | null {
   return spawnSync(process.execPath, ['-e', script, store], { stdio: 'ignore' }).signal;
 }
 
-it('E62 a log whose damaged tables end the process at each opening is refused after two such ends', async () => {
+it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async () => {
   const folder = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const store = path.join(folder, 'log');
@@ -52,7 +54,7 @@ it('E62 a log whose damaged tables end the process at each opening is refused af
   await expect(new CrashLoopGuard(store).begin()).rejects.toMatchObject({ code: 'LOG_UNUSABLE' });
 });
 
-it('a sound log whose process was killed twice is opened all the same', async () => {
+it('a healthy log whose process was killed twice is still opened', async () => {
   const folder = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const store = path.join(folder, 'log');
@@ -63,7 +65,7 @@ it('a sound log whose process was killed twice is opened all the same', async ()
   expect(existsSync(`${store}/OPENINGS`)).toBe(false);
 });
 
-it('a store without its manifest counts as damaged', async () => {
+it('a store without its manifest counts as corrupt', async () => {
   const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(store, { recursive: true, force: true }));
   writeFileSync(`${store}/CURRENT`, 'MANIFEST-000002\n');

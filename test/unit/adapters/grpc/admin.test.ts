@@ -1,4 +1,4 @@
-/** The service Admin to a client that knows nothing but its proto: which control call each of its calls is. */
+/** The Admin service, used by a client that has only its proto: which control call each method maps to. */
 import { afterEach, expect, it } from 'vitest';
 
 import type { CloseListener, ControlHandler } from '../../../../src/ports/index.js';
@@ -46,7 +46,7 @@ const CALLS = [
   ['Checkpoint', { group: 2, timeoutMs: 9 }, 'checkpoint', { group: 2, timeoutMs: 9 }],
 ] as const;
 
-it('has a call for everything that an administrator does', async () => {
+it('has a call foreverything that an administrator does', async () => {
   const seen: { method: string; request: unknown }[] = [];
   await listen((method, request, reply) => {
     seen.push({ method, request });

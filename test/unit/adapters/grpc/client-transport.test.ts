@@ -1,4 +1,4 @@
-/** The SDK's connections over real sockets, where a name gets another address. */
+/** The SDK's connections over real sockets, when a host name resolves to a new address. */
 import dns from 'node:dns';
 import { afterEach, expect, it, vi } from 'vitest';
 import { createGrpcClientTransport } from '../../../../src/adapters/grpc/client-transport.js';
@@ -46,7 +46,7 @@ it('E157 looks a name up again soon after its address has changed', async () => 
   lookup.mockImplementation((() => Promise.resolve([{ address, family: 4 }])) as never);
   const transport = createGrpcClientTransport();
   closers.push(() => Promise.resolve(transport.close()));
-  /** Whether a stream stands that is opened now. */
+  /** Whether a new stream can be opened now. */
   const opens = (): Promise<boolean> =>
     new Promise((resolve) => {
       const stream = transport.openPipeline(`${NAME}:${first.port}`, {
@@ -62,6 +62,6 @@ it('E157 looks a name up again soon after its address has changed', async () => 
   expect(await opens()).toBe(true);
   address = '127.0.0.2';
   await first.close();
-  // The library's own pause between two look-ups is 30 s.
+  // The library's default delay between two lookups is 30 s.
   await expect.poll(opens, { timeout: 20_000, interval: 100 }).toBe(true);
 }, 30_000);

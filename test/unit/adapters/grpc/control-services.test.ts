@@ -1,6 +1,6 @@
 /**
- * Goal: the generated code of the control calls agrees with protobufjs. Method: protobufjs writes each message with all of its
- * fields set, as the .proto has them; read and written again by the generated code it must be the same bytes.
+ * The generated code for control calls agrees with protobufjs. protobufjs encodes each message with all of its .proto
+ * fields set, and the generated code must decode and re-encode it to the same bytes.
  */
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';
@@ -30,7 +30,7 @@ const methods = new Map(
   ),
 );
 
-/** `name` as it is written within a message: of a nested type, of a type of the package, or a path of both. */
+/** Resolves `name` as written inside a message: a nested type, a package-level type, or a path of both. */
 function typeNamed(name: string, within: Descriptor): Descriptor {
   const [first = '', ...rest] = name.split('.');
   const nested = within.nestedType.find((type) => type.name === first);
@@ -38,7 +38,7 @@ function typeNamed(name: string, within: Descriptor): Descriptor {
   return rest.length === 0 ? found : typeNamed(rest.join('.'), found);
 }
 
-/** A message with every field set to something that is not zero; another `variant` has other values of its enums. */
+/** A message with every field set to a nonzero value. Each `variant` uses different enum values. */
 function filled(descriptor: Descriptor, variant: number): object {
   const valueOf = (type: string, typeName: string, seed: number): unknown => {
     if (type === 'TYPE_MESSAGE') return filled(typeNamed(typeName, descriptor), variant);

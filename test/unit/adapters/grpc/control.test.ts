@@ -1,4 +1,4 @@
-/** Control calls over real sockets: every message whole, every failure with its reason, addresses that don't answer. */
+/** Control calls over real sockets: complete messages, failures with their reasons, and unresponsive addresses. */
 import dns from 'node:dns';
 import http from 'node:http';
 import net from 'node:net';
@@ -56,7 +56,7 @@ const PLAN = {
   ],
 };
 
-/** One full request and answer of every call. */
+/** One complete request and response for every call. */
 const SAMPLES: {
   [M in ControlMethod]: { request: ControlMethods[M]['request']; response: ControlMethods[M]['response'] };
 } = {
@@ -542,7 +542,7 @@ function call<M extends ControlMethod>(
   });
 }
 
-/** Buffers of the wire become plain bytes, so that they compare. */
+/** Converts Buffers to plain byte arrays, so that they can be compared. */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return [...value];
   if (Array.isArray(value)) return value.map(plain);
@@ -551,7 +551,7 @@ function plain(value: unknown): unknown {
 }
 
 describe('control over gRPC', () => {
-  it('carries every call and every answer whole', async () => {
+  it('carries every request and response intact', async () => {
     const seen: unknown[] = [];
     const address = await listen((method, request, reply) => {
       seen.push(plain(request));
@@ -576,7 +576,7 @@ describe('control over gRPC', () => {
     expect(seen).toEqual(MANAGE);
   });
 
-  it('carries every founding step', async () => {
+  it('carries every bootstrap step', async () => {
     const steps: string[] = [];
     const address = await listen((_, request, reply) => {
       if ('step' in request) steps.push(request.step);
@@ -596,7 +596,7 @@ describe('control over gRPC', () => {
     );
   });
 
-  it('carries every reason of a failure with its words', async () => {
+  it('carries every failure reason with its message', async () => {
     const reasons = Object.keys(ERROR_REASONS) as ErrorReason[];
     let next = 0;
     const address = await listen((_, __, reply) => {
@@ -609,7 +609,7 @@ describe('control over gRPC', () => {
     }
   });
 
-  it('E156 tells why an address leads to no node', async () => {
+  it('E156 reports why no node is reachable at an address', async () => {
     const web = http.createServer((_, answer) => answer.end('hello'));
     const closing = net.createServer((socket) => socket.destroy());
     const [webPort, closingPort] = [await portOf(web), await portOf(closing)];
@@ -645,7 +645,7 @@ describe('control over gRPC', () => {
     lookup.mockRestore();
   });
 
-  it('keeps its deadline when the other side keeps silent', async () => {
+  it('enforces its deadline when the peer is silent', async () => {
     const address = await listen(() => undefined);
     const { failure } = await call(address, 'status', {}, 100);
     expect(failure).toMatchObject({ code: 'OUTCOME_UNKNOWN', message: expect.stringContaining('in time') });
@@ -672,7 +672,7 @@ describe('control over gRPC', () => {
     expect((await pending).failure).toMatchObject({ code: 'OUTCOME_UNKNOWN' });
     await new Promise((resolve) => relay.close(resolve));
 
-    // It accepts connections and never says anything: nothing was sent that could have been obeyed.
+    // This server accepts connections and never responds, so no request was sent that could have taken effect.
     const silent = net.createServer((socket) => void sockets.push(socket));
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
     const unanswered = `127.0.0.1:${(silent.address() as net.AddressInfo).port}`;
@@ -703,7 +703,7 @@ describe('control over gRPC', () => {
     await new Promise((resolve) => other.close(resolve));
   });
 
-  it('closes although a call is under way', async () => {
+  it('closes although a call is in flight', async () => {
     const address = await listen(() => undefined);
     const pending = call(address, 'status', {}, 10_000);
     await new Promise((resolve) => setTimeout(resolve, 50));

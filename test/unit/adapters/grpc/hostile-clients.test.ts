@@ -231,7 +231,7 @@ describe('a hostile client', () => {
     ['sends too large a frame', [begin(1), data(1, new Uint8Array(16_385))]],
     ["uses a server's stream", [begin(2)]],
   ])('E98 that %s loses its connection, and leaves no call', async (_what, frames) => {
-    vi.useFakeTimers({ toFake: ['performance'] }); // the allowance doesn't grow back on a slow machine
+    vi.useFakeTimers({ toFake: ['performance'] }); // the allowance must not refill on a slow machine
     onTestFinished(() => void vi.useRealTimers());
     const world = await World.start();
     await untilOver(await world.connect(...frames));
@@ -268,7 +268,7 @@ describe('a hostile client', () => {
     await until(() => world.cutOffs.length > 0);
   });
 
-  it('E98 that changes, drops and repeats frames makes nothing throw, and leaves nothing behind', async () => {
+  it('E98 that changes, drops and repeats frames causes no exception and no leak', async () => {
     const messages = Buffer.concat([0, 1, 300, 20_000, 7].map((bytes) => framed(Buffer.alloc(bytes, 'abc'))));
     const conversation = [
       initialWindow(1000),

@@ -43,7 +43,7 @@ it('streams reach us before grpc-js, and their bytes bypass it with flow control
       resolve([stream, reader, interceptedCount]);
     }),
   );
-  // grpc-js would take these bytes for the length of a message that is too large, and end the call.
+  // grpc-js would read these bytes as the length of an oversized message, and end the call.
   const request = client.request(grpcHeaders('/test/Call')).on('error', () => undefined);
   request.end(Buffer.alloc(1_000_000, 0xff));
   const [stream, reader, countAtOnce] = await started;

@@ -38,7 +38,7 @@ interface World {
   readonly metrics: MetricsRegistry;
 }
 
-/** Answers every unary call with what `respond` says; null: never. */
+/** Answers every unary call with the result of `respond`, or never if that is null. */
 function cacheThat(respond: () => Uint8Array | null, streams: MessageStream[] = []): CacheHandler {
   const open = (stream: MessageStream) => {
     streams.push(stream);
@@ -195,7 +195,7 @@ describe('the gRPC listener', () => {
     expect((await client.call('Get', {})).code).toBe('OK');
   });
 
-  it('closes a connection that does not begin as HTTP/2 does', async () => {
+  it('closes a connection that does not start with the HTTP/2 preface', async () => {
     const world = await listen(cacheThat(() => null));
     for (const garbage of [
       'GET / HTTP/1.1\r\nhost: somebody\r\n\r\n',
@@ -209,7 +209,7 @@ describe('the gRPC listener', () => {
     expect(openConnections(world.metrics)).toBe(0);
   });
 
-  it('takes the first bytes in pieces', async () => {
+  it('accepts the first bytes in pieces', async () => {
     const world = await listen(cacheThat(() => null));
     const socket = await connect(world.port);
     const bytes = encodeUtf8('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
@@ -229,7 +229,7 @@ describe('the gRPC listener', () => {
     expect([served.length, counter(metrics, 'connections_cut_off_total', 'protocol')]).toEqual([0, 1]);
   });
 
-  it('closes a connection that lacks a login for 30 seconds, also after it had one', async () => {
+  it('closes a connection that has no login for 30 seconds, even if it had one before', async () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
     closers.push(() => void vi.useRealTimers());
     const loggedIn = new Set<string>();
@@ -255,14 +255,14 @@ describe('the gRPC listener', () => {
     expect(counter(metrics, 'connections_cut_off_total', 'no_login')).toBe(2);
   });
 
-  it('E98 refuses a message over its limit, and one that inflates over it, as RESOURCE_EXHAUSTED', async () => {
+  it('E98 rejects a message over its limit, and one that inflates over it, as RESOURCE_EXHAUSTED', async () => {
     const world = await listen(
       cacheThat(() => new Uint8Array(0)),
       { grpcMessageBytesMax: MIB },
     );
     const client = session(world.port);
     const declared = openCall(client, 'Get');
-    declared.write(framed(new Uint8Array(0)).fill(0xff, 1, 5)); // 4 GiB are said to follow
+    declared.write(framed(new Uint8Array(0)).fill(0xff, 1, 5)); // declares a length of 4 GiB
     expect(await statusOf(declared)).toBe(STATUS_RESOURCE_EXHAUSTED);
     const bomb = gzipSync(Buffer.alloc(64 * MIB));
     expect(bomb.length).toBeLessThan(MIB);
@@ -274,7 +274,7 @@ describe('the gRPC listener', () => {
     expect(await statusOf(fine)).toBe('0');
   });
 
-  it('E151 holds no more of half-sent messages than its budget, serves other calls, and refuses the slow', async () => {
+  it('E151 keeps half-sent messages within its budget, serves other calls, and rejects slow senders', async () => {
     const checks: (() => void)[] = [];
     const budget = new InputBudget(4 * MIB, (_ms, run) => void checks.push(run));
     const world = await listen(

@@ -1,4 +1,4 @@
-/** Calls whose requests are read before a login take only small messages at the port for clients. */
+/** On the client port, calls whose requests are read before a login accept only small messages. */
 import { Client, compressionAlgorithms, credentials, status } from '@grpc/grpc-js';
 import { expect, it, onTestFinished } from 'vitest';
 

@@ -1,4 +1,4 @@
-/** What a program without a key can learn at the port for nodes, and make a node hold. */
+/** What a program without a key can learn from the node port, and how much it can make a node hold. */
 import net from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
@@ -61,7 +61,7 @@ async function listen() {
   return { address, served, warnings, held, accepted, connect, connectAsNode };
 }
 
-test('strangers get at most an offer and zeros, are closed, and cause one line for each reason', async () => {
+test('unauthenticated peers get at most an offer and zeros, are closed, and cause one log line per reason', async () => {
   const { address, served, warnings, accepted, connect } = await listen();
   // An offer can be recorded, or put together from the node's own.
   let offer: Uint8Array = EMPTY_BYTES;
@@ -90,7 +90,7 @@ test('strangers get at most an offer and zeros, are closed, and cause one line f
   expect(warnings).toHaveLength(2);
 });
 
-test('a node holds 256 connections of strangers at most, and another node still gets in', async () => {
+test('a node holds at most 256 unauthenticated connections, and another node can still connect', async () => {
   const { served, held, connect, connectAsNode } = await listen();
   for (let i = 0; i < 300; i++) connect();
   await expect.poll(() => held, PATIENT).toHaveLength(300);

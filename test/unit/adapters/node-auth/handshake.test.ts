@@ -1,4 +1,4 @@
-/** Which servers accept each other, and what recording, changing or passing on a handshake achieves. */
+/** Which servers accept each other, and what an attacker gains by recording, changing or relaying a handshake. */
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
@@ -71,14 +71,14 @@ test.for<[string, string, Server, Server, Partial<Dial>?]>([
   expect([nameOf(shaken.dialer), nameOf(shaken.listener)]).toEqual([expected, expected]);
 });
 
-test.for([0, 1])('recorded messages of side %i are refused by the other side', (side) => {
+test.for([0, 1])('recorded messages of side %i are rejected by the other side', (side) => {
   const both = sides(MEMBER, MEMBER);
   const { messages } = shakeHands(...both);
   const again = shakeHands(...both, (message, i) => (i % 2 === side ? (messages[i] ?? message) : message));
   expect(nameOf(side === 0 ? again.listener : again.dialer)).toBe('wrong_proof');
 });
 
-test('a dialer refuses its own messages', () => {
+test('a dialer rejects its own messages', () => {
   let last: Uint8Array;
   const { dialer } = shakeHands(...sides(MEMBER, MEMBER), (message, i) =>
     i % 2 === 0 ? (last = message) : last,
@@ -106,7 +106,7 @@ test('no byte of a fetch can be changed, and without a proof the listener sends 
   }
 });
 
-test('a public key that would make the shared key known is refused', () => {
+test('a public key that would make the shared key known is rejected', () => {
   expect(new KeyExchange().encrypt(new Uint8Array(32), TOKEN.key, MEMBER.secret.key)).toBeNull();
 });
 
@@ -114,7 +114,7 @@ test('a dump of an authenticator shows no key', () => {
   expect(inspect(authenticatorOf(JOINED), { depth: null, showHidden: true })).not.toMatch(/\bkey:/);
 });
 
-test('a refusal counts for a recovery only if a member of the cluster may be behind it', () => {
+test('a rejection counts toward a recovery only if it may come from a cluster member', () => {
   const refusalsBy = (listener: Server): string[] => {
     const own = authenticatorOf(MEMBER);
     shakeHands(
@@ -127,7 +127,7 @@ test('a refusal counts for a recovery only if a member of the cluster may be beh
   expect([...refusalsBy({}), ...refusalsBy({ secret: secretOf(2, 'agreed', 'd') })]).toEqual([]);
 });
 
-test('the handshake, a token and the file have their pinned bytes, and any damage of the file is noticed', () => {
+test('the handshake, a token and the file match their pinned bytes, and any corruption of the file is detected', () => {
   const file = decodeUtf8(encodeSecretFile(MEMBER.secret, crc32));
   const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map(toHex);
   const made = { file, token: formatJoinToken(TOKEN), handshake };

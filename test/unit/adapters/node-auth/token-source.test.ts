@@ -15,7 +15,7 @@ test('the variable is read, and removed from the environment', () => {
   expect(openTokenSource('', environment, clock)).toBeNull();
 });
 
-test('what is no token is named, and not shown', () => {
+test('the error for an invalid token names its source but not its value', () => {
   expect(openTokenSource('', { QUORATE_JOIN_TOKEN: TEXT.slice(1) }, clock)?.()).toBe(
     "QUORATE_JOIN_TOKEN doesn't contain a join token",
   );
@@ -26,7 +26,7 @@ test('what is no token is named, and not shown', () => {
 });
 
 test.for(['joinTokenFile', 'join'] as const)(
-  'a token as the value of %s is refused, and not shown',
+  'a token as the value of %s is rejected, and not shown',
   (name) => {
     const read = JSON.stringify(
       loadSettings({ flags: new Map([[name, TEXT]]), environment: {}, file: null, stored: null }),
@@ -36,7 +36,7 @@ test.for(['joinTokenFile', 'join'] as const)(
   },
 );
 
-test('only a node that listens and advertises on loopback does without a token', () => {
+test('only a node that listens and advertises on loopback needs no token', () => {
   const all = [
     {},
     { advertiseHost: '::1' },

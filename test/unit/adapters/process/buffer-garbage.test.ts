@@ -1,4 +1,6 @@
-/** When V8 is made to look for dead buffers: at a growth, once, and again only when it has looked. */
+/**
+ * When a collection of dead buffers is triggered: once after growth, and again only after that collection has finished.
+ */
 import { expect, test } from 'vitest';
 import { BufferGrowth } from '../../../../src/adapters/process/garbage-collection.js';
 
@@ -19,7 +21,7 @@ test('it is not repeated before the last one has ended, nor too soon after', () 
   expect(growth.isDue(121 * MIB, 1000)).toBe(true);
   expect(growth.isDue(121 * MIB + MADE, 1050)).toBe(false);
   expect(growth.isDue(150 * MIB + MADE, 3000)).toBe(false);
-  // Collected: from here on what is left counts.
+  // After the collection, growth is measured from the remaining size.
   expect(growth.isDue(110 * MIB, 3050)).toBe(false);
   expect(growth.isDue(131 * MIB, 3100)).toBe(true);
   expect(growth.isDue(90 * MIB, 3150)).toBe(false);

@@ -1,15 +1,15 @@
-/** V8's helper threads have a lower priority than the event loop, and no other threads have. */
+/** Only V8's helper threads have a lower priority than the event loop. */
 import { spawnSync } from 'node:child_process';
 import { buildSync } from 'esbuild';
 import { expect, test } from 'vitest';
 import { inOrderOfStart } from '../../../../src/adapters/process/priority.js';
 import { autogroupsRule } from './autogroup-support.js';
 
-test('the ids of threads start over after the highest', () => {
+test('thread ids wrap around after the highest one', () => {
   expect(inOrderOfStart([10, 9, 101, 100, 11], 100)).toEqual([100, 101, 9, 10, 11]);
 });
 
-/** Makes garbage for a while, and tells the priorities of the threads that worked on it besides its own. */
+/** Creates garbage for a while, and prints the priorities of the other threads that collected it. */
 const PROGRAM = `
 import { readFileSync, readdirSync } from 'node:fs';
 import { lowerHelperPriority } from './src/adapters/process/priority.ts';
@@ -27,7 +27,7 @@ const busy = threads.filter((thread, i) => thread !== process.pid && ranMs(threa
 console.log(JSON.stringify({ own: niceOf(process.pid), busy: [...new Set(busy.map(niceOf))] }));
 `;
 
-/** As plain JavaScript: a loader of TypeScript would have threads of its own. */
+/** Bundled as plain JavaScript, because a TypeScript loader would have its own threads. */
 const { outputFiles } = buildSync({
   stdin: { contents: PROGRAM, resolveDir: process.cwd() },
   bundle: true,
@@ -46,7 +46,7 @@ test.runIf(process.platform === 'linux')(
   () => {
     const nice = autogroupsRule() ? 10 : 0;
     expect(tell('setsid', ['--wait', process.execPath])).toEqual({ own: 0, busy: [nice] });
-    // Not where they would come behind other processes.
+    // Priorities stay unchanged where the threads would rank below other processes.
     expect(tell(process.execPath, [])).toEqual({ own: 0, busy: [0] });
   },
 );

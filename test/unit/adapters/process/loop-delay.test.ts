@@ -1,4 +1,4 @@
-/** The delay of the event loop: no reader takes anything from another, and what is long over is forgotten. */
+/** Event loop delay: readers don't affect each other, and old stalls are forgotten. */
 import { afterEach, expect, it, vi } from 'vitest';
 
 import { measureLoopDelay } from '../../../../src/adapters/telemetry/prom-metrics.js';

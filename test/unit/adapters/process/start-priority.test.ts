@@ -1,4 +1,4 @@
-/** A node that starts is nicer than others for a while, and never for longer. */
+/** A starting node lowers its priority for a limited time. */
 import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { lowerPriorityWhileStarting } from '../../../../src/adapters/process/priority.js';
@@ -6,7 +6,7 @@ import { autogroupsRule } from './autogroup-support.js';
 
 class FakeAutogroup {
   readonly asked: number[] = [];
-  /** So many changes are refused. */
+  /** How many changes to reject. */
   busy = 0;
 
   constructor(private current: number | null) {}
@@ -35,7 +35,7 @@ test('the priority is low for four seconds', () => {
   expect(group.nice()).toBe(0);
 });
 
-test('if the kernel refuses to raise it again, that is repeated', () => {
+test('retries if the kernel refuses to raise it again', () => {
   const group = new FakeAutogroup(0);
   lowerPriorityWhileStarting(group);
   group.busy = 3;
@@ -69,7 +69,7 @@ test('a priority that a user sets meanwhile stays, too', () => {
   expect(group.nice()).toBe(5);
 });
 
-/** Lowers its own priority, raises it again, and tells it before, between and after. */
+/** Lowers its own priority, raises it again, and prints it before, between and after. */
 const PROGRAM = `
 import { autogroup } from './src/adapters/process/priority.ts';
 const told = [autogroup.nice()];
@@ -85,6 +85,6 @@ test('the kernel accepts the changes, where it has such priorities', () => {
   const tell = (command: string, before: readonly string[]): unknown =>
     JSON.parse(spawnSync(command, [...before, ...words], { encoding: 'utf8', timeout: 30_000 }).stdout);
   expect(tell('setsid', ['--wait', process.execPath])).toEqual(autogroupsRule() ? [0, 10, 0] : [null]);
-  // In a session of another process, that one would be affected, too.
+  // In another process's session, the change would affect that process too.
   expect(tell(process.execPath, [])).toEqual([null]);
 });

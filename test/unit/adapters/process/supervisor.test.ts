@@ -1,4 +1,4 @@
-/** The supervisor with processes that a test plays, in simulated time; and how many processes a machine gets. */
+/** The supervisor with fake processes in simulated time, and how many processes a machine gets. */
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 
@@ -20,10 +20,10 @@ const SETTINGS = nodeSettingsSchema.parse({ processes: 'auto', single: true, mem
 
 function supervise(numbers: number[], count = numbers.length, leaving = new Set(numbers.slice(count))) {
   const world = new LoopWorld();
-  /** What the supervisor did, since it was last asked. */
+  /** The supervisor's actions since the last check. */
   const acts: string[] = [];
   const running = new Map<number, { process: { state: ProcessState }; events: ProcessEvents }>();
-  /** The processes that know that the whole server is ready. */
+  /** The processes that were notified that the whole server is ready. */
   const told = new Set<number>();
   const supervisor = new Supervisor({
     numbers,
@@ -78,7 +78,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
 }
 
 describe('a supervisor', () => {
-  it('starts the first process alone, and lets clients in when all listen', () => {
+  it('starts the first process alone, and admits clients once all are listening', () => {
     const server = supervise([1, 2, 3]);
     expect(server.after()).toBe('start 1');
     server.become('listening', 1, 2);
@@ -105,7 +105,7 @@ describe('a supervisor', () => {
     expect([...server.told]).toEqual([1, 2, 3]);
   });
 
-  it('starts a process again after a wait that grows, and not while it stops', () => {
+  it('restarts a process with growing backoff, but not during shutdown', () => {
     const server = supervise([1, 2]);
     server.become('ready', 1, 2);
     server.after();
@@ -120,7 +120,7 @@ describe('a supervisor', () => {
     expect(server.after()).toBe('ended 0');
   });
 
-  it('waits for a directory that the processes of its predecessor hold, but not for ever', () => {
+  it("waits for a directory that its predecessor's processes hold, but not forever", () => {
     const server = supervise([1, 2]);
     server.end(1, EXIT_CODES.refused);
     expect(server.after(40_000)).toBe('start 1, start 1');
@@ -128,7 +128,7 @@ describe('a supervisor', () => {
     expect(server.after()).toContain(`ended ${EXIT_CODES.refused}`);
   });
 
-  it('deletes only the folders of processes that were to leave, and starts those anew that are wanted again', () => {
+  it('deletes only the directories of processes that were leaving, and restarts those that are needed again', () => {
     const server = supervise([1, 2, 3, 4], 3, new Set([3, 4]));
     server.become('ready', 1, 2, 3, 4);
     server.after();
@@ -165,7 +165,7 @@ describe('the processes of a machine', () => {
     expect([count(2.5, 8), count(0.5, 8), count(8, 2), count(96, 512)]).toEqual([2, 1, 2, 16]);
   });
 
-  it('have ports and folders of their own, and a share of the memory', () => {
+  it('have their own ports and directories, and a share of the memory', () => {
     const machine = { id: 'abc', count: 3, numbers: [1, 2, 3] };
     expect(settingsOfProcess(SETTINGS, machine, 1)).toMatchObject({
       data: './data',
@@ -184,6 +184,8 @@ describe('the processes of a machine', () => {
       memory: { max: Math.floor(Number(SETTINGS.memory.max) / 3) },
     });
     expect(checkProcesses(SETTINGS, 3)).toEqual([]);
-    expect(checkProcesses({ ...SETTINGS, processPorts: 7630 }, 3).join()).toContain('use of ports 7630 to 7659');
+    expect(checkProcesses({ ...SETTINGS, processPorts: 7630 }, 3).join()).toContain(
+      'use of ports 7630 to 7659',
+    );
   });
 });

@@ -1,4 +1,4 @@
-/** Who gets the open files that the process may have, and what happens to clients beyond them. */
+/** How the process's file descriptors are shared, and what happens to clients beyond the limit. */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
@@ -29,7 +29,7 @@ function createWorld(clientsMax: number) {
   return { world, admit };
 }
 
-it('E149 a socket beyond the limit hears why and is closed at once; one that closes makes room', () => {
+it('E149 a socket beyond the limit gets the reason and is closed immediately; closing one frees a slot', () => {
   const { admit } = createWorld(8);
   const first = admit('resp');
   for (let i = 0; i < 6; i++) expect(admit('resp').admitted).toBe(true);
@@ -39,7 +39,7 @@ it('E149 a socket beyond the limit hears why and is closed at once; one that clo
   expect(admit('resp').admitted).toBe(true);
 });
 
-it('E149 a flood over one protocol leaves room for the other, and both together keep to the limit', () => {
+it('E149 a flood on one protocol leaves capacity for the other, and together they stay within the limit', () => {
   const { admit } = createWorld(16);
   const flood = Array.from({ length: 100 }, () => admit('resp'));
   expect(flood.filter(({ admitted }) => admitted)).toHaveLength(14);
@@ -50,7 +50,7 @@ it('E149 a flood over one protocol leaves room for the other, and both together 
   ]);
 });
 
-it('refusals are logged once a minute', () => {
+it('rejections are logged once a minute', () => {
   const { world, admit } = createWorld(0);
   for (let i = 0; i < 100; i++) admit('resp');
   expect(world.warn).toHaveBeenCalledTimes(1);

@@ -1,4 +1,4 @@
-/** Reads and writes past Node's streams: they are really used, and keep order with what the streams hold. */
+/** Reads and writes that bypass Node's streams are really used, and stay in order with the streams' buffered data. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';

@@ -76,7 +76,7 @@ test('a connection is closed if its protocol is not served, or it sends nothing'
       socket.on('close', () => resolve());
       socket.write(said);
     });
-  // No links yet; HTTP/2 that goes on as something else; less than four bytes.
+  // A link before links are served, a false HTTP/2 preface, and fewer than four bytes.
   await Promise.all([
     endOf('\0\0\0\x10 a frame'),
     endOf('PRI * HTTP/3.0, or what this is meant to be'),

@@ -76,7 +76,7 @@ export function stopPeer(peer: TestPeer): Promise<void> {
   return new Promise((resolve) => peer.network.stop(resolve));
 }
 
-/** A relay that passes bytes to `target` at a bounded rate, or stops passing them, and counts. */
+/** A relay that forwards bytes to `target` at a limited rate and counts them. It can also stall. */
 export class SlowRelay {
   address = '';
   passedBytes = 0;

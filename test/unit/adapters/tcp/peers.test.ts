@@ -44,7 +44,7 @@ async function up(a: TestPeer, to: number, channel: 'raft' | 'forward' | 'bulk',
   await realWorld.until(fact, () => a.events.filter((t) => t === fact).length >= times);
 }
 
-/** A connection of a stranger; resolves with all that it was sent once the other side closed it. */
+/** Opens an unauthenticated connection. Resolves with all received bytes once the other side closes it. */
 function connectRaw(address: string, bytes: Uint8Array, end = false): Promise<Uint8Array> {
   const [host, port] = address.split(':');
   return new Promise((resolve) => {
@@ -77,7 +77,7 @@ afterEach(async () => {
   for (const each of relays.splice(0)) await each.stop();
 });
 
-describe('bytes from strangers', () => {
+describe('bytes from unknown peers', () => {
   it('E100 garbage, wrong lengths and half a handshake close that connection only', async () => {
     const [a, b] = [await peer(1), await peer(2)];
     a.network.setAddress(2, b.address);
@@ -122,7 +122,7 @@ describe('bytes from strangers', () => {
     expect(a.warnings.join()).toMatch(/frame of 2097152 bytes exceeds the limit of 1048576/);
   });
 
-  it('refuses to send what the other side would refuse to take, and says so', async () => {
+  it('refuses to send a frame that the other side would reject, and reports it', async () => {
     const [a, b] = [await peer(1, { frameBytesMax: 1 * MIB }), await peer(2, { frameBytesMax: 1 * MIB })];
     a.network.setAddress(2, b.address);
     await up(a, 2, 'raft');
@@ -130,7 +130,7 @@ describe('bytes from strangers', () => {
     expect(a.warnings.join()).toMatch(/too large/);
   });
 
-  it('tells of a refusal once, however often the peer comes back', async () => {
+  it('reports a rejection once, however often the peer reconnects', async () => {
     const a = await peer(1);
     for (let i = 0; i < 3; i++) await connectRaw(a.address, hello(3, 'raft', 9));
     expect(a.warnings.filter((w) => w.includes('WRONG_NODE')).length).toBe(1);
@@ -138,7 +138,7 @@ describe('bytes from strangers', () => {
 });
 
 describe('a slow link', () => {
-  it('E114 a vote passes an 8 MiB frame, whose pieces count as hearing the sender', async () => {
+  it('E114 a vote overtakes an 8 MiB frame, whose pieces count as activity from the sender', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     await up(b, 1, 'raft');
@@ -155,7 +155,7 @@ describe('a slow link', () => {
     expect(a.events).toEqual(['up 2 raft', 'up 2 forward']);
   });
 
-  it('E114 64 frames of 8 MiB at once: the queue takes its 32 MiB and refuses the rest', async () => {
+  it('E114 64 frames of 8 MiB at once: the queue takes its 32 MiB and rejects the rest', async () => {
     const { a, relay } = await relayedPair();
     await up(a, 2, 'raft');
     relay.rate = 1;
@@ -165,7 +165,7 @@ describe('a slow link', () => {
     expect(taken).toBe(3);
   });
 
-  it('E114 frames with a body keep their order, are passed by others, and never take their place in the queue', async () => {
+  it('E114 frames with a body keep their order, are overtaken by other frames, and never use their queue space', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     relay.rate = 1;
@@ -236,8 +236,8 @@ describe('a broken connection', () => {
   });
 });
 
-describe('a peer whose process has ended', () => {
-  it('is told so, since nobody listens there; one that only lost its links is not', async () => {
+describe('a peer whose process has exited', () => {
+  it('is reported as exited because its port is closed, unlike one that only lost its links', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     await up(b, 1, 'raft');
@@ -245,7 +245,7 @@ describe('a peer whose process has ended', () => {
     await up(a, 2, 'raft', 2);
     expect(a.events).not.toContain('ended 2');
     await relay.stop();
-    // It still speaks on its own connection: whatever stands between them, it lives.
+    // It still sends on its own connection, so it is alive, whatever blocks the other direction.
     await realWorld.until('down', () => a.events.filter((t) => t === 'down 2 raft').length === 2);
     await stopPeer(b);
     await realWorld.until('ended', () => a.events.includes('ended 2'));
@@ -253,7 +253,7 @@ describe('a peer whose process has ended', () => {
 });
 
 describe('a silent connection', () => {
-  it('is given up after 5 s, on both sides, though nothing closed it', async () => {
+  it('is dropped on both sides after 5 s, although nothing closed it', async () => {
     const { a, b, relay } = await relayedPair(10);
     await up(a, 2, 'raft');
     await up(b, 1, 'raft');

@@ -1,4 +1,4 @@
-/** What TCP adds to the conformance suite of streams: a client that ends its side and still reads. */
+/** What TCP adds to the stream conformance suite: a client that half-closes and still reads. */
 import { connect } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
@@ -6,8 +6,8 @@ import { createTcpStreams } from '../../../../src/adapters/tcp/streams.js';
 import type { ByteStream, CloseListener } from '../../../../src/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
 
-describe('a client that ends its side', () => {
-  it('still gets the answers that are under way, and then the end', async () => {
+describe('a client that half-closes', () => {
+  it('still gets the in-flight replies, and then the end of the stream', async () => {
     let bound = '';
     let close: CloseListener = (done) => done();
     let closes = 0;

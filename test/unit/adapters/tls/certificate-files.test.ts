@@ -1,4 +1,4 @@
-/** Files with certificates that can't be used: each problem says which file, what is wrong, and what to do. */
+/** Unusable certificate files: each error names the file, the problem and the next step. */
 import { createPrivateKey } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -42,7 +42,7 @@ function problemsOf(files: Partial<CertificateFiles>): string {
   return read.ok ? '' : read.problems.join('\n');
 }
 
-describe('files with certificates', () => {
+describe('certificate files', () => {
   it('are accepted as paths and as texts', () => {
     const paths = {
       cert: file('ok.crt', node.cert),
@@ -53,7 +53,7 @@ describe('files with certificates', () => {
     expect(problemsOf(paths)).toBe('');
   });
 
-  it('E176 are refused with a reason and what to do', async () => {
+  it('E176 are rejected with a reason and what to do', async () => {
     const other = await authority.issue(['127.0.0.1']);
     const old = await daysAgo(100, () => authority.issue(['127.0.0.1'], 90));
     const encrypted = createPrivateKey(node.key).export({
@@ -81,7 +81,7 @@ describe('files with certificates', () => {
     expect(problemsOf({ cert: damaged })).toBe('the certificate contains a corrupt certificate');
   });
 
-  it('E176 of a node are refused if other nodes would not accept them', async () => {
+  it('E176 of a node are rejected if other nodes would not accept them', async () => {
     const files = {
       cert: file('n.crt', node.cert),
       key: file('n.key', node.key),
@@ -106,7 +106,7 @@ describe('files with certificates', () => {
     expect(() => load(settings({ advertiseHost: 'db1.example' }))).not.toThrow();
   });
 
-  it('E179 that a node would not start with do not replace those in force', async () => {
+  it('E179 that a node would not start with do not replace the current ones', async () => {
     const write = ({ cert, key, ca }: CertificateFiles): CertificateFiles => ({
       cert: file('r.crt', cert),
       key: file('r.key', key),
@@ -132,7 +132,7 @@ describe('files with certificates', () => {
     expect(certificates.problems).toEqual([]);
   });
 
-  it('E179 with a key that is too short for OpenSSL are a problem, and no exception', async () => {
+  it('E179 with a key that is too short for OpenSSL are reported as a problem instead of throwing', async () => {
     const certificates = certificatesOf(node);
     Object.assign(certificates.files, await selfSigned({ signingAlgorithm: SHORT_RSA }));
     expect(await certificates.reload()).toBe(false);

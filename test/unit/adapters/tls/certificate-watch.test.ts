@@ -15,7 +15,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-it('E179 loads files again once they have changed and come to rest', async () => {
+it('E179 reloads files once they have changed and settled', async () => {
   const authority = await TestAuthority.create();
   const first = await authority.issue(['127.0.0.1']);
   const second = await authority.issue(['127.0.0.1']);
@@ -35,7 +35,7 @@ it('E179 loads files again once they have changed and come to rest', async () =>
     ({ problems }, hasChanged) => void events.push(`${hasChanged} ${problems.length}`),
     20,
   );
-  // Before the first look.
+  // Before the first poll.
   write(second);
   await expect.poll(() => events, { timeout: 10_000 }).toEqual(['true 0']);
   expect(certificates.loaded.cert).toBe(second.cert);

@@ -1,4 +1,4 @@
-/** What a gRPC client is told when there is no connection, because the two sides don't agree about TLS. */
+/** The error that a gRPC client gets when it can't connect because the two sides disagree about TLS. */
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
@@ -51,7 +51,7 @@ function serve(
   );
 }
 
-/** What the call says; '' when it was answered. `files`: null for a client without TLS. */
+/** The call's error, or '' if it succeeded. `files` is null for a client without TLS. */
 function ask(address: string, files: TlsFiles | null, isOptional = false): Promise<string> {
   const tls: CallTls | null = files && {
     credentials: createChannelCredentials(certificatesOf(files)),
@@ -66,7 +66,7 @@ function ask(address: string, files: TlsFiles | null, isOptional = false): Promi
   );
 }
 
-it('E177 a client is told why it can not connect', async () => {
+it('E177 a client gets the reason that it cannot connect', async () => {
   const own = await authority.issue(['127.0.0.1']);
   const port = await serve(own);
   const trusting = { ca: authority.cert };
@@ -89,14 +89,14 @@ it('E177 a client is told why it can not connect', async () => {
   expect(await ask(`127.0.0.1:${closed}`, await authority.issue())).toBe('');
 });
 
-it('E177 a client with TLS falls back to none only while the cluster changes to it', async () => {
+it('E177 a TLS client falls back to plaintext only while the cluster migrates to TLS', async () => {
   const port = await serve(null);
   const trusting = { ca: authority.cert };
   expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it doesn't use TLS$/);
   expect(await ask(`127.0.0.1:${port}`, trusting, true)).toBe('');
 });
 
-it('the SDK takes certificates as bytes, and says when its own has expired', async () => {
+it('the SDK accepts certificates as bytes, and reports when its own has expired', async () => {
   const port = await serve(await authority.issue(['127.0.0.1']), 'require');
   const { ca, cert, key } = await daysAgo(100, () => authority.issue([], 90));
   const tls = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(`Bag Attributes\n${key}`) };

@@ -1,4 +1,4 @@
-/** Which connections a listener with TLS accepts, and what it tells the others. */
+/** Which connections a TLS listener accepts, and which errors it sends to the others. */
 import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
@@ -83,7 +83,7 @@ function askPlain(address: string): Promise<string> {
 }
 
 describe('a listener with TLS', () => {
-  it('E177 tells a client without TLS what is wrong, in its protocol', async () => {
+  it("E177 sends a plaintext client an error in the client's protocol", async () => {
     const address = await listen({ refusal: '-ERR use TLS\r\n' });
     expect(await askTls(address)).toBe('served');
     expect(await askPlain(address)).toBe('-ERR use TLS\r\n');
@@ -151,7 +151,7 @@ describe('a listener with TLS', () => {
     expect(warnings).toEqual([`its certificate ${why}`]);
   });
 
-  it('lets clients do without a certificate where it only requests one, but not with a wrong one', async () => {
+  it('makes a client certificate optional when it only requests one, but rejects an invalid one', async () => {
     const address = await listen({ clientAuth: 'request' });
     const stranger = await TestAuthority.create('another');
     expect(await askTls(address)).toBe('served');
@@ -167,7 +167,7 @@ describe('a listener with TLS', () => {
     expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
   });
 
-  it('E178 takes a certificate without purposes for that of a node only if it names a host', async () => {
+  it("E178 treats a certificate without purposes as a node's only if it names a host", async () => {
     const [ofNode, ofClient] = [await selfSigned({ host: 'db2.example' }), await selfSigned()];
     const certificates = certificatesOf({ ...own, ca: ofNode.cert + '\n' + ofClient.cert });
     const address = await listen({ certificates, clientAuth: 'require', isForNodes: true });
@@ -176,7 +176,7 @@ describe('a listener with TLS', () => {
     expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
   });
 
-  it('refuses a second handshake, in which a client could show the certificate of another user', async () => {
+  it('rejects a second handshake, in which a client could show the certificate of another user', async () => {
     const certificates = new Certificates({ ...own }, Date.now);
     const address = await listen({ certificates, clientAuth: 'request' });
     const renegotiate = async (): Promise<string> => {

@@ -25,7 +25,7 @@ function put(w: PipelineRequestWriter, id: number, key: string, value: string): 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key:${i}`);
 
 describe('batches', () => {
-  it('BatchGet answers in the order of the keys, with one command for each shard', () => {
+  it('BatchGet returns results in key order, with one command per shard', () => {
     const harness = new GrpcHarness();
     batchWrite(harness, (w) => KEYS.forEach((key, i) => i % 3 !== 0 && put(w, i, key, `v${i}`)));
     const before = harness.gateway.submitted;
@@ -36,7 +36,7 @@ describe('batches', () => {
     );
   });
 
-  it('BatchGet with_meta returns versions and times to live', () => {
+  it('BatchGet with_meta returns versions and TTLs', () => {
     const harness = new GrpcHarness();
     batchWrite(harness, (w) => {
       put(w, 0, 'a', '1');
@@ -49,7 +49,7 @@ describe('batches', () => {
     ]);
   });
 
-  it('BatchGet of no key, and of one key twice', () => {
+  it('BatchGet accepts no keys, and a duplicate key', () => {
     const harness = new GrpcHarness();
     expect(batchGet(harness, [])).toEqual([]);
     batchWrite(harness, (w) => put(w, 0, 'k', 'v'));
@@ -57,7 +57,7 @@ describe('batches', () => {
     expect(batchGet(harness, ['k', 'k'])).toEqual([plain(0, hit), plain(1, hit)]);
   });
 
-  it('one shard that fails, and one key that is too long, fail alone', () => {
+  it('a failed shard or an overlong key does not affect the other items', () => {
     const harness = new GrpcHarness();
     batchWrite(harness, (w) => KEYS.forEach((key, i) => put(w, i, key, 'v')));
     harness.gateway.failing.set(2, { reason: 'UNAVAILABLE', message: 'the leader went silent' });
@@ -69,7 +69,7 @@ describe('batches', () => {
     expect(results.filter((result) => result.found).length).toBe(KEYS.length - failed.length);
   });
 
-  it('values that do not fit into one message are answered with TOO_LARGE, and the others come', () => {
+  it('values that do not fit in one message get TOO_LARGE, and the others are returned', () => {
     const harness = new GrpcHarness({ grpcMessageBytesMax: 1024 * 1024 });
     const value = 'v'.repeat(300_000);
     batchWrite(harness, (w) => KEYS.forEach((key, i) => put(w, i, key, value)));
@@ -81,7 +81,7 @@ describe('batches', () => {
     expect(results.filter((result) => result.error === 'TOO_LARGE').length).toBe(5);
   });
 
-  it('BatchWrite answers every operation in order, with the ids of the client', () => {
+  it("BatchWrite answers every operation in order, with the client's ids", () => {
     const harness = new GrpcHarness();
     const results = batchWrite(harness, (w) => {
       put(w, 70, 'a', '1');
@@ -116,7 +116,7 @@ describe('batches', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('a batch of too many operations is refused whole', () => {
+  it('a batch with too many operations is rejected as a whole', () => {
     const harness = new GrpcHarness();
     const many = batch((w) => {
       for (let i = 0; i < 4097; i++) w.delete(i, utf8('k'));
@@ -130,7 +130,7 @@ describe('batches', () => {
     { sequence: 1 },
     { lowestUnanswered: 1 },
     { consistency: 9 },
-  ])('a batch with %j in its header is refused whole', (header) => {
+  ])('a batch with %j in its header is rejected as a whole', (header) => {
     const harness = new GrpcHarness();
     const write = harness.call(
       'BatchWrite',
@@ -145,7 +145,7 @@ describe('batches', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('E99 a cancelled batch leaves nothing behind', () => {
+  it('E99 a canceled batch leaves nothing behind', () => {
     const harness = new GrpcHarness();
     let answers = 0;
     const cancel = harness.handler.unary(

@@ -1,4 +1,4 @@
-/** The table of failures in docs/reference/grpc.md and the proto's enum say what base/errors/index.ts says. */
+/** The error table in docs/reference/grpc.md and the proto's enum match base/errors/index.ts. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
@@ -21,7 +21,7 @@ it('docs/reference/grpc.md lists every reason with its status, word, class and c
   expect(rows).toEqual(expected);
 });
 
-it('the enum Reason of the proto has every reason under its number, and no other', () => {
+it("the proto's Reason enum has exactly these reasons, with their numbers", () => {
   const text = readFileSync('proto/quorate/v1/cache.proto', 'utf8');
   const body = /enum Reason \{([^}]*)\}/.exec(text)?.[1] ?? '';
   const values = [...body.matchAll(/REASON_(\w+) = (\d+);/g)].map(([, name, number]) => [
@@ -31,6 +31,6 @@ it('the enum Reason of the proto has every reason under its number, and no other
   expect(values).toEqual([['NONE', 0], ...REASONS.map((reason) => [reason, ERROR_REASONS[reason].number])]);
 });
 
-it('the RESP word of a reason is the first of its RESP text', () => {
+it("a reason's RESP word is the first word of its RESP text", () => {
   for (const reason of REASONS) expect(FAILURE_TEXTS[reason].split(' ')[0]).toBe(ERROR_REASONS[reason].resp);
 });

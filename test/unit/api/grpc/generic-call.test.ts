@@ -1,4 +1,4 @@
-/** The generic call: for every command of the registry it behaves like the Redis front end. */
+/** The generic call behaves like the Redis listener for every registered command. */
 import path from 'node:path';
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';
@@ -162,7 +162,7 @@ describe('every command with keys', () => {
     }
   });
 
-  it('needs the same rights for the key in each position, and is logged alike', () => {
+  it('needs the same permissions for the key in each position, and is logged the same way', () => {
     for (const [command, example] of examples) {
       const positions = (command as kv.Command).keys.flatMap((spec) => {
         const [first, last] = [
@@ -187,7 +187,7 @@ describe('every command with keys', () => {
             restrict(harness, rules);
             const client = reference.connect();
             reference.ask(client, multibulk('HELLO', '3'));
-            // Where a Redis client is left waiting, a call gets null.
+            // Where a Redis client would block, a call returns null.
             const expected = reference.ask(client, multibulk(...line)) || '_\r\n';
             expect([line, rules, call(harness, line, { withReason: false })]).toEqual([
               line,
@@ -246,7 +246,7 @@ it('has a reply for each type of result, which a generated client can read', () 
   expect(method?.responseDeserialize(Buffer.from(response))).toEqual({ reply: { array: { items } } });
 });
 
-it('refuses to decode a reply that is nested without end, or has no type', () => {
+it('refuses to decode a reply that is nested too deeply or has no type', () => {
   let reply = Uint8Array.of(ReplyTag.nil, 1);
   for (let depth = 0; depth < 100; depth++) {
     for (const tag of [ReplyListTag.items, ReplyTag.array]) {
@@ -288,7 +288,7 @@ it.for<[readonly string[], RegExp]>([
   expect(harness.gateway.submitted).toBe(0);
 });
 
-it('needs the right to SELECT for another database, and reports failures of the cluster as failures', () => {
+it('needs SELECT permission for another database, and reports cluster failures as failures', () => {
   const harness = new GrpcHarness({}, new KvGateway(1));
   restrict(harness, '+@all -select ~*');
   expect(call(harness, 'GET k', { database: 1 })).toMatch(/^PERMISSION_DENIED/);
@@ -332,7 +332,7 @@ it('is audited, counted, listed as slow, and known to `quorate explain`', () => 
 });
 
 describe('in a session', () => {
-  it('applies a write once, also at the next leader, and a read takes no part', () => {
+  it('applies a write once, even across a leader change, and ignores the session for a read', () => {
     const harness = new GrpcHarness();
     const session = sessionOf(harness);
     const header = { ...session, sequence: 1 };
@@ -344,7 +344,7 @@ describe('in a session', () => {
     expect(stream(harness, 'k', 'GET k', session)).toBe('$2\r\nab\r\n');
   });
 
-  it('gives a repeated write its whole reply', () => {
+  it('returns the full reply to a retried write', () => {
     const harness = new GrpcHarness();
     call(harness, `SET k ${'v'.repeat(40)}`);
     expect(stream(harness, 'k', 'GETSET k new', sessionOf(harness))).toMatch(/^\$40/);

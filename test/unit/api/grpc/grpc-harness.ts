@@ -41,12 +41,12 @@ export const LIMITS: GrpcLimits = {
   grpcMessageBytesMax: 16 * 1024 * 1024,
 };
 
-/** Draws 1, always. */
+/** Always returns 1. */
 const ONES: Entropy = { u32: () => 1, below: () => 1, bytes: (count) => new Uint8Array(count).fill(1) };
 
 const MARK_BYTES = 64 * 1024;
 
-/** A client's side of a stream. It takes what is written at once, unless `takes` is false. */
+/** The client's side of a stream. Accepts writes immediately unless `takes` is false. */
 export class FakeMessageStream implements MessageStream {
   readonly remoteAddress = '127.0.0.1:50000';
   readonly writes: Uint8Array[] = [];
@@ -90,7 +90,7 @@ export class FakeMessageStream implements MessageStream {
     this.ended = { failure };
   }
 
-  /** Cancelled, or gone after its end. */
+  /** Simulates a cancellation, or the close that follows the end of the stream. */
   close(): void {
     const { handler } = this;
     this.handler = null;
@@ -98,7 +98,7 @@ export class FakeMessageStream implements MessageStream {
   }
 }
 
-/** A result as a client reads it, without what is zero. */
+/** A result as a client reads it, omitting zero fields. */
 export interface ReadResult {
   readonly id: number;
   readonly error?: string;
@@ -139,7 +139,7 @@ export class GrpcHarness {
   /** For the user `default`. */
   readonly handler: CacheHandler;
   readonly log: unknown[] = [];
-  /** Whether every operation counts as slow, and those that did. */
+  /** Whether every operation counts as slow, and the operations that were logged as slow. */
   isSlow = false;
   readonly slowOperations: string[] = [];
   clusterVersion = KNOWN_VERSIONS.max;
@@ -187,7 +187,7 @@ export class GrpcHarness {
     return stream;
   }
 
-  /** Runs turns, and delivers results in the order of `pick`, until nothing happens any more. */
+  /** Runs turns and delivers results in the order chosen by `pick`, until the server is idle. */
   settle(pick?: (count: number) => number): void {
     let busy = true;
     while (busy) {
@@ -197,7 +197,7 @@ export class GrpcHarness {
     }
   }
 
-  /** A call, settled. Answers `failure` by its reason; `called` counts answers. */
+  /** Runs a call to completion. `failure` is the error's reason, and `called` counts the responses. */
   call(
     method: CacheUnaryMethod,
     request: Uint8Array,
@@ -236,7 +236,7 @@ export class GrpcHarness {
 
 export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** One message of operations, made by `fill`. */
+/** One message of operations, built by `fill`. */
 export function batch(
   fill: (w: PipelineRequestWriter) => void,
   header: Partial<RequestHeader> = {},
@@ -247,7 +247,7 @@ export function batch(
   return w.finish();
 }
 
-/** Everything that responses say. */
+/** Decodes the full contents of the responses. */
 export function readResponses(messages: readonly Uint8Array[]): {
   results: ReadResult[];
   hints: ReadHint[];

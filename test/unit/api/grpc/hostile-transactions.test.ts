@@ -1,4 +1,4 @@
-/** Transactions that no SDK sends: they must neither end the node nor get past its checks. */
+/** Transactions that no SDK sends must neither crash the node nor bypass its checks. */
 import { expect, it } from 'vitest';
 import { OperationKind, type PipelineRequestWriter } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8 } from './grpc-harness.js';
@@ -40,12 +40,12 @@ it.for([
   ['a version above 2^53', transaction(increment(1n), increment(2n ** 62n)), compareAndSet],
   ['a time to live above 2^53', increment(2n ** 62n), transaction(ttl, ttl)],
 ] as const)(
-  'a sequence that is used again is refused when its first result would read as %s',
+  'a reused sequence number is rejected when its first result would be decoded as %s',
   ([, first, second]) => {
     expect(errorsOf(first, second)).toEqual([undefined, 'INVALID_ARGUMENT']);
   },
 );
 
-it('an empty transaction is refused: it has no key by which rights and quotas could be checked', () => {
+it('an empty transaction is rejected, because it has no key for permission and quota checks', () => {
   expect(errorsOf(transaction())).toEqual(['INVALID_ARGUMENT']);
 });

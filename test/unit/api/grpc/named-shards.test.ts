@@ -49,7 +49,7 @@ test('an operation runs in the shard that it names, or not at all', () => {
   expect([3, 99, 4].map((shard) => increment(harness, { shard }))).toEqual(['STALE_MAP', 'STALE_MAP', 1]);
 });
 
-test('E222 resolve returns the kept result after the key has left, or keeps a late attempt from being applied', () => {
+test('E222 resolve returns the stored result after the key has moved, or prevents a late attempt from being applied', () => {
   const harness = new GrpcHarness();
   increment(harness);
   harness.gateway.placeInShards(PLACED, 1);
@@ -61,7 +61,7 @@ test('E222 resolve returns the kept result after the key has left, or keeps a la
   expect(increment(harness, { sequence: 2 })).toBe('NOT_APPLIED');
 });
 
-test('resolve needs the session and the rights of its write, and a shard that still exists', () => {
+test('resolve needs the session and permissions of its write, and a shard that still exists', () => {
   const harness = new GrpcHarness();
   increment(harness);
   const resolve = (fields: object): unknown => increment(harness, { isResolve: true, ...fields });
@@ -99,7 +99,7 @@ test('a session ends when keys move, except for writes that name their shard', (
   expect([single(7), increment(harness)]).toEqual([undefined, 2]);
 });
 
-test('E225 a clear is refused if the client or the node has missed a hand-over', () => {
+test('E225 a clear is rejected if the client or the node has missed a hand-over', () => {
   const harness = new GrpcHarness();
   const clear = (mapVersion: number): string | undefined =>
     run(harness, (w) => (w.inShard(4, false), w.ofShard(1, KEY, OperationKind.clear, EMPTY_BYTES)), {

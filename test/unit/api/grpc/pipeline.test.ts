@@ -1,4 +1,4 @@
-/** One stream of operations: results, order, backpressure in both directions, and every way in which it ends. */
+/** One stream of operations: results, order, backpressure in both directions, and every way that it can end. */
 import { describe, expect, it } from 'vitest';
 
 import { CacheExpiryKind, type PipelineRequestWriter } from '../../../../src/codec/cache/index.js';
@@ -89,7 +89,7 @@ describe('a pipeline', () => {
     expect(results.map((result) => result.id)).toEqual(Array.from({ length: 101 }, (_, i) => i));
   });
 
-  it('gives results their ids when they come in another order than the operations', () => {
+  it('matches results to their ids when they arrive out of order', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     send(
@@ -100,7 +100,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results.map((result) => result.id)).toEqual([3, 2, 1, 0]);
   });
 
-  it('lets one operation fail alone', () => {
+  it('fails one operation without affecting the others', () => {
     const harness = new GrpcHarness({ valueBytesMax: 5 });
     harness.gateway.failing.set(2, { reason: 'OUTCOME_UNKNOWN', message: 'the leader went silent' });
     const lost = keyOfShard(harness, 2);
@@ -142,30 +142,27 @@ describe('a pipeline', () => {
       'in a batch or a Pipeline, set the sequence in each operation instead of the header',
     ],
     [{ consistency: 9 }, 'unknown consistency level'],
-  ] as const)(
-    'refuses each operation of a message with %j in its header, and no other',
-    (header, message) => {
-      const harness = new GrpcHarness();
-      const stream = harness.open();
-      send(
-        stream,
-        batch((w) => put(w, 1, 'a', 'v'), header),
-      );
-      send(
-        stream,
-        batch((w) => put(w, 2, 'a', 'v')),
-      );
-      harness.settle();
-      const { results } = readResponses(stream.writes);
-      expect(results).toContainEqual({
-        id: 1,
-        error: 'INVALID_ARGUMENT',
-        message,
-      });
-      expect(results).toContainEqual({ id: 2, applied: true, version: expect.any(Number) });
-      expect(harness.gateway.submitted).toBe(1);
-    },
-  );
+  ] as const)('rejects only the operations of a message with %j in its header', (header, message) => {
+    const harness = new GrpcHarness();
+    const stream = harness.open();
+    send(
+      stream,
+      batch((w) => put(w, 1, 'a', 'v'), header),
+    );
+    send(
+      stream,
+      batch((w) => put(w, 2, 'a', 'v')),
+    );
+    harness.settle();
+    const { results } = readResponses(stream.writes);
+    expect(results).toContainEqual({
+      id: 1,
+      error: 'INVALID_ARGUMENT',
+      message,
+    });
+    expect(results).toContainEqual({ id: 2, applied: true, version: expect.any(Number) });
+    expect(harness.gateway.submitted).toBe(1);
+  });
 
   it('names the leaders of shards that other nodes lead, each once in a response', () => {
     const harness = new GrpcHarness(); // node 3; shard n is led by ((n - 1) mod 3) + 1
@@ -207,7 +204,7 @@ describe('a pipeline', () => {
     expect(harness.gateway.deadlines.map((at) => at - harness.time.monoMs())).toEqual([250, 1000, 1000]);
   });
 
-  it('stops reading at its limit of operations, and goes on when half were answered', () => {
+  it('stops reading at its operation limit, and resumes when half are answered', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     send(
@@ -232,7 +229,7 @@ describe('a pipeline', () => {
     expect(harness.server.pendingCount).toBe(0);
   });
 
-  it('stops reading at its limit of bytes', () => {
+  it('stops reading at its byte limit', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     const value = 'v'.repeat(1024 * 1024);
@@ -247,7 +244,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results).toHaveLength(6);
   });
 
-  it('waits for room in the gateway', () => {
+  it('waits for capacity in the gateway', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     harness.gateway.hasRoom = false;
@@ -286,7 +283,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results).toHaveLength(4);
   });
 
-  it('E162 refuses values for which there is no room, and stays open', () => {
+  it('E162 rejects values that exceed the available memory, and stays open', () => {
     const outputBytesMax = 4_000_000;
     const harness = new GrpcHarness({ outputBytesMax });
     const stream = harness.open();
@@ -318,7 +315,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results.at(-1)?.value).toHaveLength(300_000);
   });
 
-  it('ends as OVERLOADED when more is unread than its limit allows', () => {
+  it('ends with OVERLOADED when unread results exceed its limit', () => {
     const harness = new GrpcHarness({ outputBytesMax: 1_000_000 });
     const stream = harness.open();
     send(
@@ -341,7 +338,7 @@ describe('a pipeline', () => {
     stream.close();
   });
 
-  it('sends a large response before the turn ends, and refuses a value that does not fit into a message', () => {
+  it('sends a large response before the turn ends, and rejects a value that does not fit into a message', () => {
     const harness = new GrpcHarness({ grpcMessageBytesMax: 1_000_000 });
     const stream = harness.open();
     send(
@@ -402,7 +399,7 @@ describe('a pipeline', () => {
     expect(stream.ended).toEqual({ failure: null });
   });
 
-  it('ends at once when the client closes without having sent an operation', () => {
+  it('ends immediately when the client closes without sending an operation', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     stream.handler?.onHalfClose();
@@ -410,7 +407,7 @@ describe('a pipeline', () => {
     expect(stream.ended).toEqual({ failure: null });
   });
 
-  it('E99 leaves nothing behind when it is cancelled with operations under way', () => {
+  it('E99 leaks nothing when it is canceled with operations in flight', () => {
     const harness = new GrpcHarness();
     const streams = Array.from({ length: 20 }, () => harness.open());
     for (const [n, stream] of streams.entries())
@@ -430,7 +427,7 @@ describe('a pipeline', () => {
     expect(closed).toBe(1);
   });
 
-  it('is answered and ended by a server that closes, and refused by one that has closed', () => {
+  it('is answered and ended by a closing server, and rejected by a closed one', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     send(
@@ -453,7 +450,7 @@ describe('a pipeline', () => {
     expect(harness.open().ended?.failure?.code).toBe('UNAVAILABLE');
   });
 
-  it('closeWhenIdle: is served on, and ends when none of its operations is unanswered', () => {
+  it('closeWhenIdle: is still served, and ends once all its operations are answered', () => {
     const harness = new GrpcHarness();
     const stream = harness.open();
     const idle = harness.open();

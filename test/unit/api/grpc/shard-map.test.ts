@@ -1,4 +1,4 @@
-/** The shard map for clients: its form, and that watchers get changes together, and the newest map last. */
+/** The shard map for clients: its format, how changes are batched, and that watchers get the newest map last. */
 import { describe, expect, it } from 'vitest';
 
 import { decodeMapMessage, UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
@@ -7,7 +7,7 @@ import type { CacheFailure } from '../../../../src/ports/index.js';
 import { FakeDirectory } from '../resp/fake-directory.js';
 import { GrpcHarness, errorOf, FakeMessageStream } from './grpc-harness.js';
 
-/** A directory whose leaders move when the test says so. */
+/** A directory whose leaders are moved by the test. */
 class MovingDirectory extends FakeDirectory {
   private readonly listeners: (() => void)[] = [];
 
@@ -58,7 +58,7 @@ describe('the shard map', () => {
     expect(map.shards[1]).toMatchObject({ id: 2, leader: 0, term: 0 });
   });
 
-  it('comes to a watcher at once, and again after a change', () => {
+  it('is sent to a watcher immediately, and again after a change', () => {
     const { harness, directory, stream } = watching();
     expect(stream.writes.map(leaders)).toEqual([[1, 2, 3, 1]]);
     directory.move(1, 2);
@@ -71,7 +71,7 @@ describe('the shard map', () => {
     expect(stream.writes).toHaveLength(2);
   });
 
-  it('comes at once, even when something waits in the stream already', () => {
+  it('is sent immediately, even when the stream already has buffered data', () => {
     const harness = new GrpcHarness();
     const stream = new FakeMessageStream();
     stream.takes = false;
@@ -80,7 +80,7 @@ describe('the shard map', () => {
     expect(stream.writes).toHaveLength(2);
   });
 
-  it('is sent once for changes that come together', () => {
+  it('is sent once for simultaneous changes', () => {
     const { harness, directory, stream } = watching();
     for (const node of [2, 3, 1, 3]) directory.move(4, node);
     harness.time.advance(49);
@@ -89,7 +89,7 @@ describe('the shard map', () => {
     expect(stream.writes.slice(1).map(leaders)).toEqual([[1, 2, 3, 3]]);
   });
 
-  it('comes to a slow watcher only in its newest form', () => {
+  it('is sent to a slow watcher only in its newest version', () => {
     const { harness, directory, stream } = watching();
     stream.takes = false;
     directory.move(1, 2);
@@ -112,7 +112,7 @@ describe('the shard map', () => {
     expect(stream.writes).toHaveLength(1);
   });
 
-  it('ends its watchers when the server stops, and refuses a malformed request', () => {
+  it('ends its watchers when the server stops, and rejects a malformed request', () => {
     const { harness, stream } = watching();
     const bad = new FakeMessageStream();
     harness.handler.watchShardMap(Uint8Array.of(0x0a, 0x7f), bad);
@@ -123,7 +123,7 @@ describe('the shard map', () => {
 });
 
 describe('a node that is not a member yet', () => {
-  it('refuses every call as NOT_INITIALISED', () => {
+  it('rejects every call as NOT_INITIALISED', () => {
     const cache = refuseUninitialised();
     const failures: (CacheFailure | null)[] = [];
     cache.unary('Get', NO_REQUEST, Infinity, (failure) => failures.push(failure));

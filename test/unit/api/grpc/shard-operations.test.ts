@@ -64,7 +64,7 @@ describe('a transaction', () => {
     });
   });
 
-  it('builds a value in pieces and reads a range of it, and building needs more than the right to write', () => {
+  it('builds a value in pieces and reads a range of it; building needs more than write permission', () => {
     const harness = new GrpcHarness();
     const withFields = (fields: object, operation: object): Result =>
       run(harness, { key: A, transaction: { operations: [operation], ...fields } });
@@ -89,7 +89,7 @@ describe('a transaction', () => {
     expect(reasonOf(withFields(range, { key: A, get: {} }))).toBe('PERMISSION_DENIED');
   });
 
-  it('changes nothing if a comparison fails, or it is refused', () => {
+  it('changes nothing if a comparison fails, or it is rejected', () => {
     const harness = new GrpcHarness({ commandBytesMax: 1000, valueBytesMax: 600 });
     expect(run(harness, transaction([set(A)], [{ key: B, version: 1 }]))).toEqual({});
     const refused = [
@@ -126,7 +126,7 @@ describe('a transaction', () => {
     ]);
   });
 
-  it('is applied once in a session, and gets all its results again', () => {
+  it('is applied once in a session, and a retry gets all its results', () => {
     const harness = new GrpcHarness();
     const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
     const increments = (count: number, sequence: number): object => ({
@@ -149,7 +149,7 @@ describe('a transaction', () => {
     }
   });
 
-  it('needs the right to each of its operations and comparisons, and each is in the audit trail', () => {
+  it('needs permission for each operation and comparison, and each is in the audit trail', () => {
     const harness = new GrpcHarness();
     harness.access.audit.setRules([{ prefix: '', user: '', oneIn: 1 }]);
     allow(harness, '+get', '+set', '~{t}a');
@@ -180,7 +180,7 @@ describe('a scan and a clear', () => {
     expect([A, utf8('b')].map((key) => 'found' in run(harness, { key, get: {} }))).toEqual([false, true]);
   });
 
-  it('need the right to all keys that they concern', () => {
+  it('need permission for all affected keys', () => {
     const harness = new GrpcHarness();
     const outcomes = (): string[] =>
       [{ scan: { prefix: utf8('own:1') } }, { scan: { prefix: utf8('own') } }, { clear: {} }].map((kind) =>

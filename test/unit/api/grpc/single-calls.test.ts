@@ -1,4 +1,4 @@
-/** Each unary call against real state machines: its answers, its refusals, and that it leaves nothing behind. */
+/** Each unary call against real state machines: its responses, its rejections, and that it leaks nothing. */
 import { describe, expect, it } from 'vitest';
 
 import {
@@ -43,7 +43,7 @@ describe('single calls', () => {
     expect(get(harness, 'k')).toEqual({ found: true, value: '', version: 0, ttlMs: 0 });
   });
 
-  it('Get with_meta returns version and time to live', () => {
+  it('Get with_meta returns the version and TTL', () => {
     const harness = new GrpcHarness();
     const written = set(harness, 'k', 'v', { expiry: { kind: CacheExpiryKind.ttl, ms: HOUR_MS } });
     expect(written).toEqual({ applied: true, version: expect.any(Number) });
@@ -66,7 +66,7 @@ describe('single calls', () => {
     expect(versionOf(harness, 'k')).toBeGreaterThan(version);
   });
 
-  it('Set can keep the time to live, and accepts an absolute one', () => {
+  it('Set can keep the TTL, and accepts an absolute expiry', () => {
     const harness = new GrpcHarness();
     const at = harness.gateway.nowMs + HOUR_MS;
     set(harness, 'k', '1', { expiry: { kind: CacheExpiryKind.at, ms: at } });
@@ -120,7 +120,7 @@ describe('single calls', () => {
     expect(get(harness, 'k')).toMatchObject({ found: false });
   });
 
-  it('Increment covers the whole range of 64 bits, and refuses larger sums and values that are not numbers', () => {
+  it('Increment covers the full 64-bit range, and rejects overflows and non-numeric values', () => {
     const harness = new GrpcHarness();
     const add = (key: string, delta: bigint | number) => {
       const request = UNARY_REQUESTS.Increment.encode({ key: utf8(key), delta });
@@ -137,7 +137,7 @@ describe('single calls', () => {
     expect(get(harness, 'text')).toMatchObject({ value: 'abc' });
   });
 
-  it('Touch and Persist change the time to live of a key that exists', () => {
+  it('Touch and Persist change the TTL of an existing key', () => {
     const harness = new GrpcHarness();
     const touch = (ms: number) =>
       UNARY_RESPONSES.Touch.decode(
@@ -160,7 +160,7 @@ describe('single calls', () => {
     expect(get(harness, 'k', true)).toMatchObject({ ttlMs: 0 });
   });
 
-  it('refuse bad arguments before anything is submitted', () => {
+  it('reject bad arguments before anything is submitted', () => {
     const harness = new GrpcHarness({ valueBytesMax: 10 });
     const ttl = (ms: number) => ({ expiry: { kind: CacheExpiryKind.ttl, ms } });
     expect(set(harness, 'k', 'v'.repeat(11))).toBe('TOO_LARGE');
@@ -176,7 +176,7 @@ describe('single calls', () => {
     expect(set(harness, 'k'.repeat(65_535), 'v'.repeat(10))).toMatchObject({ applied: true });
   });
 
-  it('apply a write once in a session, however often it comes', () => {
+  it('apply a write once in a session, however often it is sent', () => {
     const harness = new GrpcHarness();
     const grant = UNARY_RESPONSES.OpenSession.decode(harness.call('OpenSession', new Uint8Array(0)).response);
     expect(grant).toEqual({
@@ -205,7 +205,7 @@ describe('single calls', () => {
     ['Increment', 'Set'],
     ['Set', 'Delete'],
     ['Delete', 'Set'],
-  ] as const)('refuse a sequence of a %s that is used again for a %s', (first, second) => {
+  ] as const)('reject the sequence number of a %s that is reused for a %s', (first, second) => {
     const harness = new GrpcHarness();
     const header = {
       session: 1,
@@ -230,7 +230,7 @@ describe('single calls', () => {
     { sessionGrantedMs: 1 },
     { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1 },
     { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1, sequence: 1, lowestUnanswered: 2 },
-  ])('refuse %j, which is only a part of what a session needs', (header) => {
+  ])('reject the incomplete session header %j', (header) => {
     const harness = new GrpcHarness();
     const request = UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') });
     const { failure } = harness.call('Set', request);
@@ -239,7 +239,7 @@ describe('single calls', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('tell a full shard from overload, serve it without a session, and let nobody keep it full for long', () => {
+  it('distinguish a full shard from overload, serve it without a session, and let no client keep it full for long', () => {
     const harness = new GrpcHarness();
     const set = (header: Partial<RequestHeader>): string =>
       harness.call('Set', UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') }))
@@ -283,7 +283,7 @@ describe('single calls', () => {
     expect(harness.gateway.submitted).toBe(code === undefined ? 1 : 0);
   });
 
-  it('answer a malformed request once, and run nothing of it', () => {
+  it('answer a malformed request once, and run none of it', () => {
     const harness = new GrpcHarness();
     for (const method of ['Get', 'Set', 'BatchGet', 'BatchWrite', 'Increment'] as const) {
       const { failure, answers } = harness.call(method, Uint8Array.of(0x0a, 0x7f, 1));
@@ -293,7 +293,7 @@ describe('single calls', () => {
     expect(harness.server.pendingCount).toBe(0);
   });
 
-  it('say with a failure its shard, leader, map version and when to try again', () => {
+  it('report the shard, leader, map version and retry delay with a failure', () => {
     const harness = new GrpcHarness();
     for (let shard = 1; shard <= 4; shard++)
       harness.gateway.failing.set(shard, { reason: 'SHARD_LEADER_UNKNOWN', message: 'no leader in time' });
@@ -331,7 +331,7 @@ describe('single calls', () => {
     expect(ask(90_000, 80_000)).toBe(1000);
   });
 
-  it('are refused as OVERLOADED while the gateway has no room', () => {
+  it('are rejected as OVERLOADED while the gateway is at capacity', () => {
     const harness = new GrpcHarness();
     harness.gateway.hasRoom = false;
     expect(get(harness, 'k')).toBe('OVERLOADED');
@@ -339,7 +339,7 @@ describe('single calls', () => {
     expect(get(harness, 'k')).toMatchObject({ found: false });
   });
 
-  it('E99 that are cancelled leave nothing behind, and their write may still take effect', () => {
+  it('E99 leak nothing when canceled, although their write may still take effect', () => {
     const harness = new GrpcHarness();
     let answers = 0;
     const request = UNARY_REQUESTS.Set.encode({ key: utf8('k'), value: utf8('v') });
@@ -354,7 +354,7 @@ describe('single calls', () => {
     expect(get(harness, 'k')).toMatchObject({ value: 'v' }); // the gateway's state machine had it already
   });
 
-  it('are refused by a server that closes', () => {
+  it('are rejected by a closing server', () => {
     const harness = new GrpcHarness();
     let closed = 0;
     harness.server.close(() => closed++);

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, utf8 } from './grpc-harness.js';
 
-it('a stream keeps keys only once an operation was slow, and calls always name theirs', () => {
+it('a stream records keys only after a slow operation, and unary calls always record theirs', () => {
   const harness = new GrpcHarness();
   const stream = harness.open();
   const read = (key: string): void => {

@@ -1,4 +1,4 @@
-/** The call `Watch` at one node. test/sim/sdk has it over whole clusters. */
+/** The `Watch` call on one node. test/sim/sdk tests it on whole clusters. */
 import { expect, it } from 'vitest';
 
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
@@ -27,19 +27,19 @@ function write(harness: GrpcHarness, value = utf8('v')): void {
   harness.call('Set', UNARY_REQUESTS.Set.encode({ key: KEY, value }));
 }
 
-it('begins in every shard for a prefix, and in its own for a key', () => {
+it("starts in every shard for a prefix, and in the key's shard for a key", () => {
   const harness = new GrpcHarness();
   expect(open(harness, { prefixes: [KEY] }).take()).toHaveLength(4);
   expect(open(harness, { keys: [KEY] }).take()).toHaveLength(1);
 });
 
-it('returns a probe only with a read that began after the probe came', () => {
+it('returns a probe only with a read that started after the probe arrived', () => {
   const harness = new GrpcHarness();
   const { send, take } = open(harness, { keys: [KEY] });
   take();
   send({ probe: 1 });
   harness.time.runTurn();
-  // The first read has its result, which is still under way.
+  // The first read has a result, which is still in flight.
   const underWay = harness.gateway.waiting.splice(0);
   write(harness);
   send({ probe: 2 });
@@ -51,7 +51,7 @@ it('returns a probe only with a read that began after the probe came', () => {
   ]);
 });
 
-it('reads nothing for a client that does not read, and returns its probe behind the last event', () => {
+it('reads nothing for a client that does not read, and returns its probe after the last event', () => {
   const harness = new GrpcHarness();
   const { stream, send, take } = open(harness, { prefixes: [KEY], withValues: true });
   take();
@@ -73,7 +73,7 @@ it('reads nothing for a client that does not read, and returns its probe behind 
   expect(changes.findIndex(({ probe }) => probe === 1)).toBe(changes.length - 1);
 });
 
-it('needs the right to read all its keys, and ends when it loses that', () => {
+it('needs read permission for all its keys, and ends when the permission is revoked', () => {
   const harness = new GrpcHarness();
   const allow = (...rules: string[]): void =>
     harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules }], roles: [] });
@@ -90,7 +90,7 @@ it('needs the right to read all its keys, and ends when it loses that', () => {
   expect([take(), stream.ended?.failure?.code]).toEqual([[], 'PERMISSION_DENIED']);
 });
 
-it('refuses what it can not serve, and ends when the node stops', () => {
+it('rejects requests that it cannot serve, and ends when the node stops', () => {
   const harness = new GrpcHarness();
   const codeOf = (request: Parameters<typeof open>[1]) => open(harness, request).stream.ended?.failure?.code;
   expect(

@@ -180,7 +180,7 @@ class Watcher {
   private shards!: WatchedShards;
   private readonly due = new Set<GroupId>();
   private readonly positions = new Map<GroupId, PositionMessage>();
-  /** For each key: how many of its events were heard or skipped, and whether a resync covers a gap. */
+  /** For each key: how many of its events were received or skipped, and whether a resync covers a gap. */
   private readonly heard = new Map<string, { count: number; maySkip: boolean }>();
   /** For each probe, how many events each key had when it was sent. */
   private readonly probes = [new Map<string, number>()];
@@ -200,7 +200,7 @@ class Watcher {
     return this.cluster.maps[this.mapVersion] as ShardMap;
   }
 
-  /** At a node with any map that isn't older than the position. */
+  /** Resumes on a node with any map that isn't older than the position. */
   resume(prng: Prng): void {
     const epoch = Math.max(...[...this.positions.values()].map((position) => position.epoch));
     this.mapVersion = epoch + prng.below(this.cluster.maps.length - epoch);
@@ -322,11 +322,11 @@ function play(seed: number, losesHistory: boolean): number {
 
 const SEEDS = Array.from({ length: seedsToPlay(40, 1000) }, (_, i) => i + 1);
 
-test('E226 every event of each key comes once and in order, and every probe is a proof', () => {
+test("E226 each key's events arrive once and in order, and every probe confirms the earlier events", () => {
   for (const seed of SEEDS) expect([seed, play(seed, false)]).toEqual([seed, 0]);
 });
 
-test('E226 where history is gone, the shard that has the key gets a resync before its next event', () => {
+test("E226 when history is lost, the key's shard gets a resync before its next event", () => {
   expect(SEEDS.filter((seed) => play(seed, true) > 0).length).toBeGreaterThan(SEEDS.length / 2);
 });
 

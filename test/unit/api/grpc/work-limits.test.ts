@@ -55,7 +55,7 @@ it.each([
   ['small operations are timed together', 'k', [], 32],
   ['large operations are timed one by one', 'k'.repeat(5000), [], 1],
   ['operations with ACL checks are timed one by one', 'k', ['+get', '~k*'], 1],
-])('a stream stops reading when the time of a turn is used up: %s', (_name, key, rules, submitted) => {
+])("a stream stops reading when the turn's time is used up: %s", (_name, key, rules, submitted) => {
   const harness = new GrpcHarness();
   if (rules.length > 0) harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules }], roles: [] });
   const stream = harness.open();

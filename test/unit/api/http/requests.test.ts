@@ -1,4 +1,4 @@
-/** Which requests reach the HTTP API, how it writes bytes, and what it makes of the samples of many nodes. */
+/** Which requests reach the HTTP API, how it encodes bytes, and how it combines samples from many nodes. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
@@ -37,7 +37,7 @@ describe('the guard', () => {
     ['127.0.0.1:5', {}, { lacksCertificates: true }, false],
     ['127.0.0.1:5', {}, { mode: 'off' }, false],
     ['10.0.0.9:5', {}, { mode: 'on' }, true],
-  ])('G2 of a client at %s with %o and %o: served is %s', (address, headers, exposure, isServed) => {
+  ])('G2 a client at %s with %o and %o (served: %s)', (address, headers, exposure, isServed) => {
     expect(refusalOfClient(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
   });
 
@@ -52,7 +52,7 @@ describe('the guard', () => {
     [{ 'sec-fetch-site': 'same-site' }, false],
     [{ 'sec-fetch-site': 'cross-site' }, false],
     [{ 'sec-fetch-site': 'same-origin', origin: 'https://proxy.example' }, true],
-  ])('G3 of a request with %o: served is %s', (headers, isServed) => {
+  ])('G3 a request with %o (served: %s)', (headers, isServed) => {
     expect(refusalOfOrigin(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(
       isServed,
     );
@@ -65,14 +65,14 @@ describe('the guard', () => {
     ['127.0.0.1.evil.example:7700', 'none', false],
     ['evil.example', 'recovery', false],
     ['cache.example', 'token', true],
-  ])('G3 of the host %s with the proof %s: served is %s', (host, kind, isServed) => {
+  ])('G3 the host %s with the credential %s (served: %s)', (host, kind, isServed) => {
     expect(refusalOfHost(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
       isServed,
     );
   });
 });
 
-it('G3 changes the levels of the log by POST, and not by GET', async () => {
+it('G3 changes log levels on POST, but not on GET', async () => {
   const deps = { rightFor, timers: { soon: (run: () => void) => run() } } as unknown as HttpApiDeps;
   const asked: unknown[] = [];
   const control = (_method: string, request: object, reply: (...answer: unknown[]) => void): void => {
@@ -104,13 +104,13 @@ it('writes and reads Base64 as Node.js does', () => {
   ]);
 });
 
-it('refuses JSON of too many values before it parses it, and counts none inside strings', () => {
+it('rejects JSON with too many values before parsing it, and ignores the contents of strings', () => {
   const read = (value: unknown): object => readJson(z.array(z.string()), Buffer.from(JSON.stringify(value)));
   expect(() => read(Array<string>(100_001).fill(''))).toThrow('more than 100000 values');
   expect(read(['"[,'.repeat(100_001)])).toHaveLength(1);
 });
 
-it('names the field of a request that is wrong', () => {
+it('names the invalid field of a request', () => {
   const schema = object(
     { rows: list('', object({ n: integer('', 1, 9) }, { data: base64() })) },
     { dryRun: flag('') },
@@ -125,7 +125,7 @@ it('names the field of a request that is wrong', () => {
   expect(() => read({})).toThrow('rows: expected array');
 });
 
-it('stops validating a list at its first wrong item', () => {
+it('stops validating a list at its first invalid item', () => {
   let checked = 0;
   const item = z.preprocess(
     (value) => {
@@ -140,7 +140,7 @@ it('stops validating a list at its first wrong item', () => {
   expect(checked).toBe(2);
 });
 
-it('reads the parameters of a query as their schemas say', () => {
+it('parses query parameters according to their schemas', () => {
   const schema = object({}, { n: integer(), on: flag(''), key: list('', binary('')) });
   expect(readQuery(schema, 'n=7&on=true&key=%ff&key=1')).toEqual({
     n: 7,
@@ -151,7 +151,7 @@ it('reads the parameters of a query as their schemas say', () => {
     expect(() => readQuery(schema, query)).toThrow();
 });
 
-it('asks a thousand nodes once for all clients, a few at a time, and names the one that is silent', async () => {
+it('queries a thousand nodes once for all clients, a few at a time, and names the unresponsive one', async () => {
   const calls = { all: 0, open: 0, openMax: 0 };
   const sample = {
     durationMs: 2000,
@@ -195,7 +195,7 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
   });
 });
 
-it('examines the cluster once for callers with the same rights, unless that is old, or its caller has left', async () => {
+it('shares one cluster check among callers with the same permissions, unless it is stale or its caller has left', async () => {
   let [nowMs, count] = [0, 0];
   const findingsOf = async (sources: FactSources): Promise<object[]> => {
     const number = ++count;

@@ -12,7 +12,7 @@ function bodyOf(bytesMax: number): { body: SlicedBody; turns: () => number; pars
   };
 }
 
-it('encodes long text over several turns, also where a slice ends inside a character', async () => {
+it('encodes long text over several turns, even when a slice ends inside a character', async () => {
   const { body, turns, parsed } = bodyOf(Infinity);
   const value = `"${'😀'.repeat(400_000)}\n`;
   expect(await body.addWithValue({ found: true }, Buffer.from(value))).toBe(true);

@@ -1,4 +1,4 @@
-/** Blocking commands at one node, over real state machines: replies, pipelines, rights, limits and statistics. */
+/** Blocking commands on one node, over real state machines: replies, pipelines, permissions, limits and statistics. */
 import { expect, test } from 'vitest';
 
 import { BLOCKED_KEYS_MAX } from '../../../../src/api/resp/limits.js';
@@ -30,7 +30,7 @@ class Harness extends RespHarness {
     }
   }
 
-  /** Pushes, and stops when the woken client's try has run but its result is not delivered. */
+  /** Pushes, and stops after the woken client's attempt has run but before its result is delivered. */
   pushUntilTried(command: string): void {
     this.send(this.admin, `${command}\r\n`);
     this.gateway.deliverAll();
@@ -64,7 +64,7 @@ test.each([
   expect(h.client(command).text).toBe(reply);
 });
 
-test('the timeout gives a null array, and a tiny one still finds what is there', () => {
+test('a timeout returns a null array, and a tiny timeout still finds existing elements', () => {
   const h = new Harness();
   const clients = [
     h.client('BLPOP q 1.5'),
@@ -87,7 +87,7 @@ test('the timeout gives a null array, and a tiny one still finds what is there',
   expect(client.text).toBe(pair('q', 'x'));
 });
 
-test('bad arguments and keys of another type are errors at once, also across shards', () => {
+test('bad arguments and keys of another type fail immediately, even across shards', () => {
   const h = new Harness();
   h.call('SET b string', 'RPUSH c x');
   expect(h.call('BLPOP a b -1')).toBe('-ERR timeout is negative\r\n');
@@ -109,7 +109,7 @@ test('a blocked client ignores a key that gets another type, and keys of other d
   expect(client.text).toBe(pair('{q}2', 'x'));
 });
 
-test('replies before a blocked command are written, and commands behind it wait', () => {
+test('replies before a blocked command are written, and later commands wait', () => {
   const h = new Harness();
   const client = h.client('SET k 1', 'GET k', 'BLPOP q 0', 'INCR k', 'BLPOP q 0');
   h.ask(client, 'PING\r\n');
@@ -118,7 +118,7 @@ test('replies before a blocked command are written, and commands behind it wait'
   expect(client.text).toBe(`+OK\r\n$1\r\n1\r\n${pair('q', 'x')}:2\r\n${pair('q', 'y')}+PONG\r\n`);
 });
 
-test('reading stops when much has come behind a blocked command, and goes on afterwards', () => {
+test('reading pauses when too much is queued behind a blocked command, and resumes afterward', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   h.ask(client, multibulk('SET', 'k', 'v'.repeat(100_000)));
@@ -127,7 +127,7 @@ test('reading stops when much has come behind a blocked command, and goes on aft
   expect([client.text, client.paused]).toEqual([`${pair('q', 'x')}+OK\r\n`, false]);
 });
 
-test('a busy worker sends its command without a look, and an idle one only looks', () => {
+test('a busy worker sends its command without checking first, and an idle one only checks', () => {
   const h = new Harness();
   h.call('RPUSH q 1 2 3');
   const client = h.connect();
@@ -141,7 +141,7 @@ test('a busy worker sends its command without a look, and an idle one only looks
   expect([requestsOf(), h.gateway.waiting.length, h.gateway.flags.at(-1)]).toEqual([1, 0, 0]);
 });
 
-test('E207 the timeout, or CLIENT UNBLOCK, during a try gives the element', () => {
+test('E207 a timeout or CLIENT UNBLOCK during an attempt still returns the element', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 1');
   h.pushUntilTried('RPUSH q x');
@@ -270,7 +270,7 @@ test('E214 a move to a key of another type gets WRONGTYPE, and the element goes 
   expect([mover.text, next.text]).toEqual([expect.stringMatching(/^-WRONGTYPE/), pair('q', 'x')]);
 });
 
-test('E201 a blocked user who loses the right, or is deleted, takes nothing', () => {
+test('E201 a blocked user who loses permission or is deleted pops nothing', () => {
   const h = new Harness();
   const clients = ['ann', 'bob'].map((name) => {
     h.call(`ACL SETUSER ${name} on nopass +@all ~*`);
@@ -287,7 +287,7 @@ test('E201 a blocked user who loses the right, or is deleted, takes nothing', ()
   expect(h.call('LLEN q')).toBe(':1\r\n');
 });
 
-test('E204 a client that ends its side leaves at once, and the commands behind the blocked one never run', () => {
+test('E204 a client that half-closes is unblocked immediately, and its later commands never run', () => {
   const h = new Harness();
   const client = h.client('BRPOPLPUSH q {q}2 0', 'SET k v');
   client.handler?.onEnd?.();
@@ -311,7 +311,7 @@ test.each(['OVERLOADED', 'SHARD_LEADER_UNKNOWN', 'SESSIONS_FULL', 'RESTORING', '
   },
 );
 
-test('a try with an unknown outcome closes the connection without an error', () => {
+test('an attempt with an unknown outcome closes the connection without an error', () => {
   const h = new Harness();
   h.call('RPUSH b x');
   const client = h.client('BLPOP b 0');
@@ -319,7 +319,7 @@ test('a try with an unknown outcome closes the connection without an error', () 
   expect([h.ask(client, 'BLPOP b 0\r\nPING\r\n'), client.ended]).toEqual(['', true]);
 });
 
-test('a try whose reply was dropped during a long outage closes the connection without an error', () => {
+test('an attempt whose reply was dropped during a long outage closes the connection without an error', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   h.pushUntilTried('RPUSH q x');
@@ -349,7 +349,7 @@ test('CLIENT PAUSE holds back a blocked pop', () => {
   expect(client.text).toBe(pair('q', 'x'));
 });
 
-test('waiting is neither idle nor slow', () => {
+test('time spent blocked counts as neither idle nor slow', () => {
   const h = new Harness();
   h.call('CONFIG SET timeout 2 latency-monitor-threshold 10');
   const [served, timedOut] = [h.client('BLPOP q 0'), h.client('BLPOP other 10')];

@@ -1,7 +1,4 @@
-/**
- * Goal: replies in the order of the commands, backpressure, and clean ends. Method: a fake stream, and results when the
- * test delivers them.
- */
+/** Reply order, backpressure and clean closes. Uses a fake stream, and the test delivers the results. */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from './kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
@@ -9,7 +6,7 @@ import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 const LAST = (count: number): number => count - 1;
 
 describe('order', () => {
-  it('replies keep the order of the commands when results come backwards', () => {
+  it('replies keep command order when results arrive in reverse', () => {
     const harness = new RespHarness({}, new KvGateway(16));
     const client = harness.connect();
     let request = '';
@@ -39,7 +36,7 @@ describe('order', () => {
     expect(client.text).toBe('$-1\r\n+PONG\r\n$-1\r\n');
   });
 
-  it('commands before HELLO 3 are answered in RESP2, those behind it in RESP3', () => {
+  it('commands before HELLO 3 are answered in RESP2, and later ones in RESP3', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const reply = harness.ask(
@@ -86,14 +83,14 @@ describe('many keys over shards, on a fast listener', () => {
     expect(harness.ask(client, multibulk('EXISTS', ...KEYS))).toBe(':0\r\n');
   });
 
-  it('a write that was applied in part never says that nothing was applied', () => {
+  it('a partially applied write never claims that nothing was applied', () => {
     const { harness, client } = withFailingShard('OVERLOADED');
     expect(harness.ask(client, multibulk('MSET', ...KEYS.flatMap((key) => [key, 'v'])))).toBe(
       '-OUTCOMEUNKNOWN a part of the command was applied, another was not: TRYAGAIN the node is overloaded (full)\r\n',
     );
   });
 
-  it('a write that failed everywhere says that nothing was applied', () => {
+  it('a write that failed everywhere reports that nothing was applied', () => {
     const harness = new RespHarness();
     for (const { shard } of harness.gateway.shards())
       harness.gateway.failing.set(shard, { reason: 'DISK_FULL', message: '' });
@@ -102,7 +99,7 @@ describe('many keys over shards, on a fast listener', () => {
     );
   });
 
-  it('of two failures the unknown outcome is reported, in whichever order they come', () => {
+  it('with two failures, the unknown outcome is reported, in either order', () => {
     for (const pick of [LAST, () => 0]) {
       const harness = new RespHarness();
       const client = harness.connect(true, 'forward', true);
@@ -139,19 +136,19 @@ function withFailingShard(reason: 'OVERLOADED'): {
   return { harness, client: harness.connect(true, 'forward', true), shard };
 }
 
-/** What is kept for a client, as another one sees it. */
+/** How much is buffered for a client, as seen by another client. */
 function keptFor(harness: RespHarness, other: FakeStream, client: FakeStream): number {
   const id = harness.clientId(client);
   return Number(new RegExp(`id=${id} .* omem=(\\d+) `).exec(harness.ask(other, 'CLIENT LIST\r\n'))?.[1]);
 }
 
-/** Turns of the event loop without an answer of the gateway: enough for all that may be read. */
+/** Runs enough event loop turns to read all that may be read, without delivering results from the gateway. */
 function runTurns(harness: RespHarness): void {
   for (let i = 0; i < 20; i++) harness.time.runTurn();
 }
 
 describe('limits', () => {
-  it('E94 a key of 65,535 bytes passes, one of 65,536 gets an error, and the connection goes on', () => {
+  it('E94 a key of 65,535 bytes is accepted, one of 65,536 gets an error, and the connection stays open', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, multibulk('SET', 'k'.repeat(65_535), 'v'))).toBe('+OK\r\n');
@@ -204,7 +201,7 @@ describe('limits', () => {
     );
   });
 
-  it('E96 little is kept for a client that does not read; it is closed after a while, and its memory is freed', () => {
+  it('E96 little is buffered for a client that does not read; it is eventually closed and its memory is freed', () => {
     const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 2 * 1024 * 1024 });
     const client = harness.connect();
     const other = harness.connect();
@@ -223,11 +220,11 @@ describe('limits', () => {
     expect(harness.gateway.forgotten.size).toBe(1);
     expect(harness.server.connectionCount).toBe(1);
     expect(harness.counter('connections_cut_off_total', { reason: 'output_soft_limit' })).toBe(1);
-    // What did go out is the beginning of the right answer.
+    // What was sent is a prefix of the correct reply.
     expect(`$1048576\r\n${'x'.repeat(1024 * 1024)}\r\n`.startsWith(client.text)).toBe(true);
   });
 
-  it('E96 a client above the soft limit for ten seconds on end is closed; one that falls below it in between is not', () => {
+  it('E96 a client is closed after ten straight seconds above the soft limit, but not if it drops below in between', () => {
     const harness = new RespHarness({ outputSoftBytesMax: 4 * 1024 * 1024 });
     const [slow, saved] = [harness.connect(), harness.connect()];
     harness.ask(slow, multibulk('SET', 'big', 'x'.repeat(1024 * 1024)));
@@ -243,7 +240,7 @@ describe('limits', () => {
     expect([slow.destroyed, saved.destroyed]).toEqual([true, false]);
     expect(harness.counter('connections_cut_off_total', { reason: 'output_soft_limit' })).toBe(1);
     expect(harness.counter('connections_cut_off_total', { reason: 'output_limit' })).toBe(0);
-    // Slow once more: the ten seconds begin again.
+    // The client is slow again, so the ten seconds restart.
     harness.send(saved, multibulk('GET', 'big').repeat(8));
     harness.settle();
     for (let second = 0; second < 9; second++) harness.time.advance(1_000);
@@ -252,7 +249,7 @@ describe('limits', () => {
     expect(saved.destroyed).toBe(true);
   });
 
-  it('E96 a client that does not read is closed also if most of its replies were dropped, to be read again', () => {
+  it('E96 a client that does not read is closed even if most of its replies were dropped to be reread', () => {
     // Less than the soft limit is kept, as it is with the default limits once the kernel has taken four megabytes.
     const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 4 * 1024 * 1024 });
     const [writer, client] = [harness.connect(), harness.connect()];
@@ -297,7 +294,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toContain('+PONG');
   });
 
-  it('E96 a value beyond half the output limit is refused with an error that names the setting', () => {
+  it('E96 a value beyond half the output limit is rejected with an error that names the setting', () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(4));
     const client = harness.connect();
     const error = '-ERR the reply is larger than 524288 bytes, half of the setting limits.outputBytesMax\r\n';
@@ -306,7 +303,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 
-  it('E97 a connection above the limit gets an error and is closed; when another one closes, there is room again', () => {
+  it('E97 a connection above the limit gets an error and is closed; closing another one frees a slot', () => {
     const harness = new RespHarness({ connectionsMax: 2 });
     const first = harness.connect();
     harness.connect();
@@ -327,7 +324,7 @@ describe('limits', () => {
     expect(stream.destroyed).toBe(true);
   });
 
-  it('E101 reading stops at 10,000 commands in flight and goes on when half are answered', () => {
+  it('E101 reading stops at 10,000 commands in flight and resumes when half are answered', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('GET', 'k').repeat(10_500));
@@ -361,7 +358,7 @@ describe('limits', () => {
     for (const client of clients) harness.send(client, multibulk('GET', 'k').repeat(3000));
     expect(harness.gateway.submitted).toBeGreaterThan(900);
     expect(harness.gateway.submitted).toBeLessThan(1100);
-    // A client that comes later waits for one turn of each, not for all that the others have to say.
+    // A later client waits for one turn of each flooding client, not for all their commands.
     const late = harness.connect();
     harness.send(late, multibulk('GET', 'late'));
     for (let i = 0; i < clients.length + 1; i++) harness.time.runTurn();
@@ -385,7 +382,7 @@ describe('limits', () => {
     expect([a.text, b.text]).toEqual(['$-1\r\n', '$-1\r\n']);
   });
 
-  it('bytes that come while reading is paused wait behind those that came before', () => {
+  it('bytes that arrive while reading is paused are queued behind earlier bytes', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.gateway.hasRoom = false;
@@ -411,7 +408,7 @@ describe('ends', () => {
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('E137 a client that goes on sending after a protocol error gets the error, and is closed soon', () => {
+  it('E137 a client that keeps sending after a protocol error gets the error, and is closed soon', () => {
     const harness = new RespHarness({ commandBytesMax: 1_000 });
     const [client, flooding] = [harness.connect(false), harness.connect(false)];
     for (const each of [client, flooding]) {
@@ -426,7 +423,7 @@ describe('ends', () => {
     expect([client.destroyed, harness.gateway.submitted]).toEqual([true, 0]);
   });
 
-  it('QUIT is answered in its turn, and nothing behind it is run', () => {
+  it('QUIT is answered in order, and nothing after it runs', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, multibulk('SET', 'a', '1') + 'QUIT\r\n' + multibulk('SET', 'b', '1'))).toBe(
@@ -436,7 +433,7 @@ describe('ends', () => {
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('an HTTP request ends the connection without an answer', () => {
+  it('an HTTP request closes the connection without a reply', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, 'POST / HTTP/1.1\r\nHost: x\r\n\r\nFLUSHALL\r\n')).toBe('');
@@ -465,7 +462,7 @@ describe('ends', () => {
     expect(harness.server.connectionCount).toBe(0);
   });
 
-  it('a server that closes answers the commands that it has read, reads no new ones, and then is done', () => {
+  it('a closing server answers the commands that it has read, reads no new ones, and then finishes', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const idle = harness.connect();
@@ -481,7 +478,7 @@ describe('ends', () => {
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('closeWhenIdle: the server goes on, and closes each connection when none of its commands is unanswered', () => {
+  it('closeWhenIdle: the server keeps running, and closes each connection once all its commands are answered', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const idle = harness.connect();
@@ -501,7 +498,7 @@ describe('ends', () => {
     expect([half.text, half.ended]).toEqual(['+OK\r\n', true]);
   });
 
-  it('a server that closes without connections is done at once, but not before close returns', () => {
+  it('a closing server without connections finishes immediately, but not before close returns', () => {
     const harness = new RespHarness();
     let done = false;
     harness.server.close(() => (done = true));
@@ -510,7 +507,7 @@ describe('ends', () => {
     expect(done).toBe(true);
   });
 
-  it('a server that closes cuts off clients that do not read', () => {
+  it('a closing server disconnects clients that do not read', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     client.takes = false;

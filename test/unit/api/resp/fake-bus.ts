@@ -1,4 +1,7 @@
-/** A cluster bus for tests of the front end: messages between harnesses of several nodes, delivered when the test says so. */
+/**
+ * A cluster bus for RESP server tests. It carries messages between several nodes' harnesses, and the test delivers
+ * them.
+ */
 import type { BusListener, MessageBus } from '../../../../src/gateway/index.js';
 import { copyBytes, type NodeId } from '../../../../src/base/index.js';
 
@@ -7,7 +10,7 @@ export class FakeBuses {
   private queue: (() => void)[] = [];
   /** Everything that was sent. */
   readonly sent: { readonly topic: number; readonly bytes: Uint8Array }[] = [];
-  /** Nodes that nobody reaches. */
+  /** Unreachable nodes. */
   readonly cutOff = new Set<NodeId>();
 
   /** The node's bus, which is the same each time. */
@@ -37,7 +40,7 @@ export class FakeBuses {
     return queue.length > 0;
   }
 
-  /** Loses what was sent. */
+  /** Drops the undelivered messages. */
   drop(): void {
     this.queue = [];
   }

@@ -10,7 +10,7 @@ export class FakeDirectory implements ClusterDirectory {
   routingChanges = 0;
   readonly leaders = new Map<number, number>();
   readonly addresses = new Map<number, NodeAddresses>();
-  /** Of shards 1, 2, …: a test may give other ones. */
+  /** The slot ranges of shards 1, 2, and so on. A test may replace them. */
   ranges: readonly SlotRange[];
 
   constructor(
@@ -69,7 +69,7 @@ export class FakeDirectory implements ClusterDirectory {
     // Nothing here changes by itself.
   }
 
-  /** A node without a listener of one kind. */
+  /** Overrides a node's addresses, for example to remove a listener. */
   setAddresses(node: number, changed: Partial<NodeAddresses>): void {
     const before = this.addresses.get(node);
     if (before === undefined) throw new Error(`no node ${node}`);

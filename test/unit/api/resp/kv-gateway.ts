@@ -1,7 +1,7 @@
 /**
- * A gateway over real state machines in memory: one per shard, without replication. Results wait in a queue until the
- * test delivers them, in the order that it chooses; it can also have commands fail. As the port demands, each command
- * has one result, which never comes inside `submit`, and a sink that was forgotten gets none.
+ * A gateway over real in-memory state machines, one per shard, without replication. Results are queued until the test
+ * delivers them, in any order. The test can also make commands fail. As the port requires, each command has exactly one
+ * result, which is never delivered inside `submit` or to a forgotten sink.
  */
 import {
   ByteWriter,
@@ -45,9 +45,9 @@ interface Waiting {
 export class KvGateway implements CommandGateway {
   hasRoom = true;
   placements = NO_PLACEMENTS;
-  /** Before the first map arrives. */
+  /** False until the first map arrives. */
   mapKnown = true;
-  /** Of each command. */
+  /** The flags of each submitted command. */
   readonly flags: number[] = [];
   submitted = 0;
   /** How many of them came through `submitAtomic`. */
@@ -90,12 +90,12 @@ export class KvGateway implements CommandGateway {
     );
   }
 
-  /** The shards as the replicas of their leader, as far as readers of changes see them. */
+  /** The shards' leader replicas, as seen by change feed readers. */
   replicas(): { group: number; serves: boolean; feed: ChangeSubscriptions }[] {
     return this.feeds.map((feed, i) => ({ group: i + 1, serves: true, feed }));
   }
 
-  /** A shard as the wait queues of its leader see it. */
+  /** A shard, as seen by its leader's wait queues. */
   replica(shard: number, leaderNode: number, timers: Timers): LeaderReplica {
     return (this.leaderReplicas[shard] ??= {
       leaderNode,
@@ -194,16 +194,16 @@ export class KvGateway implements CommandGateway {
     this.roomListener();
   }
 
-  /** Delivers all results, in an order of the test's choosing: `pick` gets the count and answers a position. */
+  /** Delivers all results. `pick` gets the number of waiting results and returns the index of the next one. */
   deliverAll(pick: (count: number) => number = () => 0): void {
     while (this.waiting.length > 0) this.deliver(pick(this.waiting.length));
   }
 
-  /** Delivers the result at a position among those that wait. */
+  /** Delivers the waiting result at this index. */
   deliver(position: number, pop?: Pop): void {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
-    // Not at the start of a buffer, so that a sink that ignores `start` is found out.
+    // Offset within the buffer, to catch a sink that ignores `start`.
     const padded = new Uint8Array(next.result.length + 8).fill(0xee);
     padded.set(next.result, 4);
     next.sink.unanswered.remove(next.shard, next.isOrdered);
@@ -229,7 +229,7 @@ export class KvGateway implements CommandGateway {
     return (this.machines[shard - 1] as Kv).lastVersion;
   }
 
-  /** Another replica takes over: it has the shard's state from a snapshot, in tables of its own making. */
+  /** Another replica takes over. It loads the shard's state from a snapshot into new tables. */
   changeLeader(shard: number): void {
     const { firstSlot, lastSlot } = this.ranges[shard - 1] as ShardRange;
     const next = createKv({ hashSeed: 99, valueBytesMax: 8 * 1024 * 1024, firstSlot, lastSlot });
@@ -240,7 +240,7 @@ export class KvGateway implements CommandGateway {
     this.machines[shard - 1] = next;
   }
 
-  /** All shards start again from nothing. */
+  /** Resets all shards to an empty state. */
   loseState(): void {
     this.ranges.forEach(({ firstSlot, lastSlot }, i) => {
       this.machines[i] = createKv({

@@ -1,6 +1,6 @@
 /**
- * Goal: a client that reads gets all replies in order, however much it asks for at once, and little is kept for it.
- * Method: small limits, and a client that reads a piece now and then.
+ * A client that reads gets all replies in order, however much it requests at once, and little is buffered for it. Uses
+ * small limits and a client that reads in occasional pieces.
  */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from './kv-gateway.js';
@@ -17,7 +17,7 @@ function bulkOf(value: string): string {
   return `$${value.length}\r\n${value}\r\n`;
 }
 
-/** A server with keys `k0` to `k<count - 1>`, and a client that takes nothing by itself. */
+/** A server with keys `k0` to `k<count - 1>`, and a client that reads only when the test makes it. */
 function withValues(
   count: number,
   shards = 16,
@@ -31,7 +31,7 @@ function withValues(
   return { harness, client };
 }
 
-/** Lets the client read everything; returns the most that was kept for it. */
+/** Lets the client read everything. Returns the most that was buffered for it. */
 function readAll(harness: RespHarness, client: FakeStream, pick?: (count: number) => number): number {
   const watcher = harness.connect();
   let keptMax = 0;
@@ -59,7 +59,7 @@ describe('E138 a client that reads gets all that it asked for', () => {
     expect(client.destroyed).toBe(false);
   });
 
-  it('and no read shows a write that was sent behind it', () => {
+  it('and no read shows a write that was sent after it', () => {
     const { harness, client } = withValues(50);
     const asked = Array.from({ length: 500 }, (_, i) => i);
     harness.send(
@@ -107,7 +107,7 @@ describe('E139 an MGET may have a reply of any size', () => {
     [1, false],
     [16, false],
     [16, true],
-  ])('over %i shards (fast: %s), with commands before and behind it', (shards, isFast) => {
+  ])('over %i shards (fast: %s), with commands before and after it', (shards, isFast) => {
     const { harness, client } = withValues(900, shards, isFast);
     harness.send(client, multibulk('GET', 'k0') + multibulk('MGET', ...keys));
     harness.send(client, multibulk('SET', 'k5', 'new') + multibulk('GET', 'k5'));
@@ -117,7 +117,7 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(client.destroyed).toBe(false);
   });
 
-  it('a failure before the reply has begun is an error; one that lasts after that closes the connection', () => {
+  it('a failure before the reply starts is an error; a lasting failure after that closes the connection', () => {
     const { harness, client } = withValues(900);
     const fail = (): void => {
       for (const { shard } of harness.gateway.shards())

@@ -1,8 +1,8 @@
-/** The budget for commands that came in part, over all connections. */
+/** The budget for partially received commands, across all connections. */
 import { describe, expect, it } from 'vitest';
 import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
-describe('commands that come in part', () => {
+describe('partially received commands', () => {
   const LARGE = 'v'.repeat(INPUT_BYTES_MAX / 2);
 
   /** All of a SET but its last bytes. */
@@ -13,7 +13,7 @@ describe('commands that come in part', () => {
     return client;
   }
 
-  it('E151 keep to one budget: above it reading stops, but small commands are served, and the first large one is completed', () => {
+  it('E151 share one budget: above it reading stops, but small commands are served and the first large one completes', () => {
     const harness = new RespHarness();
     const [first, second, third] = ['a', 'b', 'c'].map((key) => halfSent(harness, key));
     expect([first?.paused, second?.paused, third?.paused]).toEqual([false, true, true]);
@@ -25,7 +25,7 @@ describe('commands that come in part', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it('E151 a client that stops in the middle of a command is refused when others wait for its memory', () => {
+  it('E151 a client that stops in the middle of a command is rejected when others wait for its memory', () => {
     const harness = new RespHarness();
     const [silent, , waiting] = ['a', 'b', 'c'].map((key) => halfSent(harness, key)) as FakeStream[];
     for (let i = 0; i < 3; i++) harness.time.advance(1_000);

@@ -1,4 +1,4 @@
-/** Goal: the order of replies, and little memory for them. Method: a comparison with a plain array, and hard cases. */
+/** Replies stay in order and use little memory. Compares with a plain array, and covers edge cases. */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, InvariantError, Prng } from '../../../../src/base/index.js';
 import { PendingReplies } from '../../../../src/api/resp/pending-replies.js';
@@ -60,7 +60,7 @@ describe('pending replies', () => {
     expect(pending.early.buffer.length).toBeLessThan(1024);
   });
 
-  it('a second answer to one command is a broken invariant', () => {
+  it('a second reply to one command violates an invariant', () => {
     const pending = new PendingReplies();
     const out = new ByteWriter();
     const first = pending.push(0, 2, 0, 0, 0);

@@ -62,7 +62,9 @@ export const EXAMPLES: readonly Example[] = [
   ),
 ].flatMap(examplesIn);
 
-/** Arguments that commands have to reject or survive: no numbers, the limits of number types, and bytes that aren't text. */
+/**
+ * Arguments that commands must reject or survive: non-numbers, the limits of number types, and bytes that aren't text.
+ */
 export const GARBAGE: readonly string[] = [
   '',
   'garbage',

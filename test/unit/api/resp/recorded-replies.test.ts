@@ -1,6 +1,5 @@
 /**
- * Goal: every reply is Redis', byte for byte. Method: the recordings of test/data/resp, against state machines in
- * memory.
+ * Every reply matches Redis byte for byte. Replays the recordings in test/data/resp against in-memory state machines.
  */
 import { describe, expect, it } from 'vitest';
 import { loadRecordings } from './recordings.js';

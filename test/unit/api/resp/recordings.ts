@@ -1,15 +1,15 @@
-/** Reads test/data/resp: requests, and the bytes that Redis answered to each. */
+/** Reads test/data/resp: requests, and the bytes of Redis' reply to each. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { multibulk } from './resp-harness.js';
 
 export interface Exchange {
-  /** As in the file, for messages. */
+  /** The line from the file, for failure messages. */
   readonly line: string;
   readonly request: string;
   /** The request's arguments, a character for each byte; none if it is given as raw bytes. */
   readonly words: readonly string[];
   readonly reply: string;
-  /** The connection ended behind the reply. */
+  /** Whether the connection closed after the reply. */
   readonly closes: boolean;
 }
 
@@ -46,7 +46,7 @@ function parse(text: string): Recording[] {
   return recordings;
 }
 
-/** Words between blanks; quotes keep blanks together and take escapes. */
+/** Splits at spaces. Quoted words may contain spaces and escapes. */
 export function words(text: string): string[] {
   const found = text.match(/"(?:[^"\\]|\\.)*"|[^ ]+/g) ?? [];
   return found.map((word) => (word.startsWith('"') ? unescapeText(word.slice(1, -1)) : word));

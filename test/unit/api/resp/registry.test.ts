@@ -108,7 +108,7 @@ function fill(shard: KvDriver): KvDriver {
   return shard;
 }
 
-/** Takes a request through a leader's write admission, and applies it if that lets it pass. */
+/** Runs a request through a leader's write admission, and applies it if it is admitted. */
 function propose(shard: KvDriver, request: Uint8Array): Shown {
   type Deps = ConstructorParameters<typeof WriteAdmission>;
   const replica = { machine: shard.kv, appliedIndex: 0 } as unknown as Deps[0];
@@ -199,7 +199,7 @@ class Client {
 function ofEachForm(examples: readonly Example[]): Example[] {
   const formOf = ({ words }: Example): string =>
     words.map((word) => (/^[A-Z]+$/.test(word) ? word : '')).join();
-  // Of several, the one with the most data around it.
+  // Prefer the example with the most setup data.
   const sorted = examples.toSorted((a, b) => a.setup.length - b.setup.length);
   return [...new Map(sorted.map((example) => [formOf(example), example])).values()];
 }
@@ -232,7 +232,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
     expect(hasWritten, 'whether an example changes something').toBe(command.isWrite);
   });
 
-  test('with full memory, is refused if it adds something, and runs if it cannot', () => {
+  test('with full memory, is rejected if it adds something, and runs if it cannot', () => {
     const needsMemory = command.isWrite && command.definition?.growth !== null;
     if (command.flags.includes('denyoom') && !isDraining(command))
       expect(needsMemory, 'a denyoom command has a growth').toBe(true);

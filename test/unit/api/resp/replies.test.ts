@@ -1,13 +1,10 @@
-/**
- * Replies that Redis does not have in this form: failures, commands that are not served, INFO, CONFIG, CLIENT LIST,
- * COMMAND; and metrics.
- */
+/** Replies that differ from Redis (errors, unsupported commands, INFO, CONFIG, CLIENT LIST, COMMAND), and metrics. */
 import { describe, expect, it } from 'vitest';
 import { ERROR_REASONS, type ErrorReason, type Histogram } from '../../../../src/base/index.js';
 import { FAILURE_TEXTS } from '../../../../src/kv/index.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
-/** The texts are those of Redis. */
+/** These errors use Redis' own messages. */
 const REDIS_WORDS: ReadonlySet<ErrorReason> = new Set([
   'OUT_OF_MEMORY',
   'NOT_A_NUMBER',
@@ -25,13 +22,13 @@ describe('failures', () => {
   });
 
   it.each(Object.keys(ERROR_REASONS) as ErrorReason[])(
-    '%s promises that nothing was applied only if so',
+    '%s claims that nothing was applied only if that is true',
     (reason) => {
       const text = FAILURE_TEXTS[reason];
       expect(text).toMatch(/^[A-Z]+ /);
       if (REDIS_WORDS.has(reason)) return;
       expect(text.includes('nothing was applied')).toBe(ERROR_REASONS[reason].definite);
-      // Words after which clients repeat a command by themselves must be definite.
+      // Clients retry automatically on these prefixes, so the error must be definite.
       if (/^(TRYAGAIN|CLUSTERDOWN|LOADING|MASTERDOWN|READONLY|MOVED|ASK)/.test(text)) {
         expect(ERROR_REASONS[reason].definite).toBe(true);
       }
@@ -50,12 +47,12 @@ describe('failures', () => {
   });
 });
 
-describe('commands of Redis that are not served', () => {
+describe('unsupported Redis commands', () => {
   it.each([
     ['GEOADD g 1 2 a', 'geoadd'],
     ['pfadd h a', 'pfadd'],
     ['MODULE LOAD x', 'module|load'],
-  ])('%s is called not served, and not unknown', (command, name) => {
+  ])('%s is reported as unsupported, not as unknown', (command, name) => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), `${command}\r\n`)).toBe(
       `-ERR command '${name}' is known to Redis but not served by Quorate yet\r\n`,
@@ -115,7 +112,7 @@ describe('metrics', () => {
     expect(harness.counter('cache_put_failures_total', { reason: 'outcome_unknown' })).toBe(1);
   });
 
-  it('times run from reading a command to its answer', () => {
+  it('latency is measured from reading a command to its reply', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('GET', 'a'));

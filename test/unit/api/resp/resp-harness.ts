@@ -69,7 +69,7 @@ export class ManualTime implements Clock, Timers {
     };
   }
 
-  /** One turn of the event loop; false when there was nothing to do. */
+  /** Runs one event loop turn. Returns false if there was nothing to do. */
   runTurn(): boolean {
     const turn = this.turn;
     this.turn = [];
@@ -102,10 +102,10 @@ export class PrngEntropy implements Entropy {
   }
 }
 
-/** As Node's streams have it. */
+/** The high-water mark of Node's streams. */
 const MARK_BYTES = 16 * 1024;
 
-/** A client's side of a stream. It takes what is written at once, unless `takes` is false. */
+/** The client's side of a stream. Accepts writes immediately unless `takes` is false. */
 export class FakeStream implements ByteStream {
   remoteAddress = '127.0.0.1:50000';
   readonly localAddress = '127.0.0.1:6379';
@@ -174,7 +174,7 @@ export class FakeStream implements ByteStream {
   }
 }
 
-/** Of commands that have come in part, over all connections. */
+/** The limit for partially received commands, across all connections. */
 export const INPUT_BYTES_MAX = 4 * 1024 * 1024;
 
 export const LIMITS: RespLimits = {
@@ -194,7 +194,7 @@ const SILENT: Logger = {
   child: () => SILENT,
 };
 
-/** What a node would answer. Changes and checkpoints wait until the test calls `done`. */
+/** A fake node. Changes and checkpoints wait until the test calls `done`. */
 export class FakeNode implements NodeOperations {
   changeUsers!: NodeOperations['changeUsers'];
   readonly changes: { name: string; value: string; done: OperationDone }[] = [];
@@ -238,7 +238,7 @@ export class FakeNode implements NodeOperations {
   }
 
   syncs = true;
-  /** Whether `countKeys` answers at once. If not, the test calls what is in `counts`. */
+  /** Whether `countKeys` replies immediately. If not, the test runs the callbacks in `counts`. */
   knowsKeys = true;
   readonly counts: (() => void)[] = [];
 
@@ -367,7 +367,7 @@ export class RespHarness {
     return clientIdOf(this.directory.nodeId, stream.id);
   }
 
-  /** Runs turns, and delivers results in the order of `pick`, until nothing happens any more. */
+  /** Runs turns and delivers results in the order chosen by `pick`, until the server is idle. */
   settle(pick?: (count: number) => number): void {
     let busy = true;
     while (busy) {
@@ -389,7 +389,7 @@ export class RespHarness {
     return stream.text.slice(before);
   }
 
-  /** The same, with two seconds for the hashes and delays of logins. */
+  /** Like `ask`, but allows two seconds for password hashing and login delays. */
   askAndWait(stream: FakeStream, bytes: string): string {
     const before = stream.text.length;
     this.ask(stream, bytes);

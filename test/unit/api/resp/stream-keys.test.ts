@@ -1,4 +1,4 @@
-/** ACL checks of the keys behind the word STREAMS. */
+/** ACL checks for the keys that follow the STREAMS keyword. */
 import { expect, test } from 'vitest';
 
 import { RespHarness } from './resp-harness.js';

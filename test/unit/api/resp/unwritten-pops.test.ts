@@ -1,4 +1,7 @@
-/** A connection settles a pop once its reply is written, and has it put back otherwise. The test plays the gateway's part. */
+/**
+ * A connection settles a pop once its reply is written. Otherwise the element is put back. The test acts as the
+ * gateway.
+ */
 import { expect, test } from 'vitest';
 import { PROBE_MS } from '../../../../src/api/resp/connection.js';
 import type { RespLimits } from '../../../../src/api/resp/server.js';

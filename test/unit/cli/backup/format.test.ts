@@ -107,7 +107,7 @@ it('this build writes the bytes of the sample', async () => {
   expect(Buffer.from(w.view())).toEqual(Buffer.from(records));
 });
 
-it('a backup of an older format is refused with advice to export and import, and stays as it is', async () => {
+it('a backup in an older format is rejected with advice to export and import, and is left unchanged', async () => {
   const store = storeOf('plain');
   const { manifest } = await open(store);
   store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, format: 2 }, crc32));
@@ -119,7 +119,7 @@ it('a backup of an older format is refused with advice to export and import, and
   expect(structuredClone(store.files)).toEqual(before);
 });
 
-it('a manifest that names a file outside of its target is refused', async () => {
+it('a manifest that names a file outside of its target is rejected', async () => {
   const store = storeOf('plain');
   const { manifest } = await open(store);
   const meta = { ...manifest.meta, name: '../../etc/passwd' };
@@ -127,7 +127,7 @@ it('a manifest that names a file outside of its target is refused', async () => 
   await expect(open(store)).rejects.toThrow('is not a backup manifest');
 });
 
-it('H8 an encrypted backup that was changed is refused, also with CRCs that fit', async () => {
+it('H8 a modified encrypted backup is rejected, even with matching CRCs', async () => {
   const { manifest } = await open(storeOf('encrypted'));
   expect(() => keyFor({ ...manifest, cutMs: 1 }, SECRET)).toThrow('its manifest was modified');
   const store = storeOf('encrypted');

@@ -25,7 +25,7 @@ function cert(line: string): Promise<RanCommand> {
 const file = (name: string): string => path.join(folder, name);
 const read = (name: string): X509Certificate => new X509Certificate(readFileSync(file(name)));
 
-it('makes a CA, and certificates of it for nodes and clients', async () => {
+it('creates a CA, and issues node and client certificates from it', async () => {
   expect((await cert('ca --days 100')).code).toBe(0);
   const made = await cert('node 10.0.0.1 db1.example');
   expect(made.err).toContain(`--tls-cert ${file('10.0.0.1.crt')} --tls-key ${file('10.0.0.1.key')}`);
@@ -48,7 +48,7 @@ it('makes a CA, and certificates of it for nodes and clients', async () => {
   );
 });
 
-it('replaces no file unless that is asked for, and says what is missing', async () => {
+it('replaces no file unless requested, and reports what is missing', async () => {
   const early = await cert('node 10.0.0.1');
   expect([early.code, early.err]).toEqual([
     2,

@@ -49,7 +49,7 @@ describe('node show', () => {
     expect(out).toMatch(/1 +1 +leader +3 +1 +9 +9 +-/);
   });
 
-  it('tells where the clients of its RESP listeners find it', async () => {
+  it('shows the addresses of its RESP listeners', async () => {
     const nodes = [
       { id: 2, resp: 'other:1' },
       { id: 1, ...ADDRESSES },
@@ -60,7 +60,7 @@ describe('node show', () => {
     expect(out).not.toContain('other:1');
   });
 
-  it('names what the node can not serve', async () => {
+  it('names what the node cannot serve', async () => {
     const json = JSON.stringify({ replicas: [replica], unserved: [0, 5] });
     expect((await run(['node', 'show'], { response: { ...response, json } })).out).toContain(
       'unserved meta, 5\n',
@@ -89,7 +89,7 @@ describe('node show', () => {
     });
   });
 
-  it('says that a node waits for a cluster', async () => {
+  it('reports that a node is waiting for a cluster', async () => {
     const { out } = await run(['node', 'show'], {
       response: { clusterId: '', nodeId: 0, ready: false, missing: [], json: '' },
     });

@@ -1,4 +1,4 @@
-/** `quorate recover-meta`: looks first, asks, and then does it. */
+/** `quorate recover-meta` inspects first, asks for confirmation, and then recovers. */
 import { expect, test } from 'vitest';
 
 import type { RecoveredMeta } from '../../../../src/cli/index.js';

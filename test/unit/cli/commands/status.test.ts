@@ -1,4 +1,4 @@
-/** `quorate status` and the lists: what they print of the cluster and its problems, as text and JSON. */
+/** `quorate status` and the list commands: how they print the cluster and its problems, as text and JSON. */
 import { describe, expect, it } from 'vitest';
 
 import type { ClusterResponse } from '../../../../src/ports/index.js';
@@ -36,7 +36,7 @@ describe('status', () => {
     expect(out).not.toContain('!');
   });
 
-  it('shows the status of the asked node if there is no coordinator, and fails', async () => {
+  it("shows the queried node's status and fails if there is no coordinator", async () => {
     const status = {
       clusterId: 'c1',
       nodeId: 3,
@@ -64,7 +64,7 @@ describe('status', () => {
     expect((await run(['shard', 'list'], { shards })).out.split('\n')).toHaveLength(103);
   });
 
-  it('finds nothing wrong with a sound cluster', async () => {
+  it('finds nothing wrong with a healthy cluster', async () => {
     expect(await problemsIn({})).toEqual([]);
     expect(
       await problemsIn({
@@ -73,7 +73,7 @@ describe('status', () => {
     ).toEqual([]);
   });
 
-  it('tells a dead node, and which shards miss a replica', async () => {
+  it('reports a dead node, and which shards are missing a replica', async () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })];
     expect(await problemsIn({ nodes })).toEqual([
       'node 3 (n3:1) is not responding; it has 2 replicas',
@@ -81,7 +81,7 @@ describe('status', () => {
     ]);
   });
 
-  it('tells a lost majority before anything that comes of it', async () => {
+  it('reports a lost majority before its consequences', async () => {
     const nodes = [makeNode(1), makeNode(2, { isAlive: false }), makeNode(3, { isAlive: false })];
     const shards = makeCluster().shards.map((shard) => ({ ...shard, leader: 0 }));
     expect((await problemsIn({ nodes, shards })).slice(2)).toEqual([
@@ -100,7 +100,7 @@ describe('status', () => {
     ]);
   });
 
-  it('highlights problems where colours are wanted', async () => {
+  it('highlights problems when color is enabled', async () => {
     const control = new FakeCluster(() =>
       makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] }),
     );
@@ -132,7 +132,7 @@ describe('lists', () => {
     expect((await run(['plan', 'list'])).out).toBe('no plans\n');
   });
 
-  it('show one thing, and refuse what is not there by name', async () => {
+  it('show a single item, and name an item that does not exist', async () => {
     expect((await run(['shard', 'show', '2'])).out).toMatch(
       /^shard 2: slots 8192 to 16383[^]*^3 +3 +leader$/m,
     );

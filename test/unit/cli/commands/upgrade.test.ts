@@ -1,4 +1,4 @@
-/** `quorate upgrade`: what is asked, what is printed, and when it is refused. */
+/** `quorate upgrade`: its requests, its output, and when it is rejected. */
 import { describe, expect, it } from 'vitest';
 
 import type { VersionRange } from '../../../../src/base/index.js';
@@ -16,7 +16,7 @@ interface Ran extends RanCommand {
 const OLD = { min: 1, max: 1 };
 const NEW = { min: 1, max: 2 };
 
-/** Runs the words in a cluster at version 1 whose nodes know these. */
+/** Runs the command in a cluster at version 1 whose nodes support these versions. */
 async function run(
   words: string[],
   known: readonly VersionRange[],
@@ -53,7 +53,7 @@ async function run(
 }
 
 describe('upgrade status', () => {
-  it('tells the version in force, what each node knows, and the next step', async () => {
+  it('shows the current version, what each node supports, and the next step', async () => {
     const { code, out, asked } = await run(
       ['status', '--endpoint', 'h:9', '--timeout', '3s'],
       [NEW, OLD, NEW],
@@ -89,7 +89,7 @@ describe('upgrade status', () => {
     });
   });
 
-  it('tells which shards have not reached the version, by those who lead them, and who says nothing', async () => {
+  it('lists the shards that have not reached the version, by leader, and the unresponsive nodes', async () => {
     const replica = (group: number, role: string, clusterVersion: number): object => ({
       group,
       role,
@@ -119,7 +119,7 @@ describe('upgrade status', () => {
 });
 
 describe('upgrade finish', () => {
-  it('does nothing without --yes where nobody can be asked, and does it with', async () => {
+  it('needs --yes when it cannot prompt', async () => {
     const asked = await run(['finish'], [NEW, NEW]);
     expect([asked.code, asked.asked.length]).toEqual([3, 1]);
     expect(asked.err).toMatch(
@@ -129,12 +129,12 @@ describe('upgrade finish', () => {
     expect([code, out]).toEqual([0, 'version 2 is active; older builds are now rejected\n']);
   });
 
-  it('has nothing to do where nothing newer is known', async () => {
+  it('does nothing when no newer version is supported', async () => {
     const { code, out, asked } = await run(['finish', '--yes'], [OLD, OLD]);
     expect([code, out, asked.length]).toEqual([0, 'nothing to finish: version 1 is already active\n', 1]);
   });
 
-  it('E125 passes on the refusal, with the node that is too old', async () => {
+  it('E125 passes on the rejection, with the node that is too old', async () => {
     const failure: ControlFailure = {
       code: 'UNSUPPORTED_VERSION',
       message:

@@ -1,4 +1,4 @@
-/** `server --print-config` and `config check`: what is in force, where it came from, and all that is wrong. */
+/** `server --print-config` and `config check`: the effective settings, their sources, and all problems. */
 import { expect, it } from 'vitest';
 
 import type { ControlClient } from '../../../../src/ports/index.js';
@@ -19,7 +19,7 @@ it('the server prints what it would run with, and starts nothing', async () => {
   expect(settings).toContainEqual({ name: 'raft.tickMs', value: 100, origin: 'flag' });
 });
 
-it('the check reads the file that it is given, and ends with 2 and every problem', async () => {
+it('the check reads the given file, lists every problem, and exits with 2', async () => {
   const asked: (string | null)[] = [];
   const check = (words: string[], text: string): ReturnType<typeof runCommand> =>
     runCommand(

@@ -1,4 +1,4 @@
-/** `ttyOfProcess` at a real terminal: `script` gives a process one of its own. */
+/** `ttyOfProcess` on a real terminal, which `script` provides. */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { expect, it, type TestContext } from 'vitest';
@@ -69,14 +69,14 @@ it.for([
   expect([code, JSON.parse(seen)]).toEqual([0, { width: COLUMNS, asks: true, ...expected }]);
 });
 
-it('what is drawn fits the window, and the last line tells of the rest', async (context) => {
+it('the output fits the window, and the last line summarizes the rest', async (context) => {
   needsScript(context);
   const { seen } = await atTerminal(`tty.screen.draw(['a', 'b', 'c', 'd', 'e', 'f'])`);
   const shown = seen.replace(/\u001b\[[?\d]*[A-Za-z]/g, '').split('\r\n');
   expect(shown).toEqual(['a', 'b', 'c', '… 3 more lines', '']);
 });
 
-it('an answer is read, and Ctrl-C is heard, also while a question is open', async (context) => {
+it('an answer is read, and Ctrl-C is detected, even during a prompt', async (context) => {
   needsScript(context);
   const lines = `
     void tty.sleep(60_000);

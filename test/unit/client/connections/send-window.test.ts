@@ -1,8 +1,8 @@
-/** How much is under way on a stream: less for a slow node, more for a quick one, few reads of large values. */
+/** How much may be in flight on a stream: less for a slow node, more for a fast one, and few reads of large values. */
 import { describe, expect, it } from 'vitest';
 import { SendWindow } from '../../../../src/client/connections/node-link.js';
 
-/** Operations until the window is full; they are answered again. */
+/** Adds operations until the window is full, then completes them. */
 function fill(window: SendWindow, bytes = 100, isRead = false): number {
   let count = 0;
   while (!window.isFull) {
@@ -13,8 +13,8 @@ function fill(window: SendWindow, bytes = 100, isRead = false): number {
   return count;
 }
 
-describe('the window of a stream', () => {
-  it('grows while answers are quick and it is too small, and shrinks when they are slow', () => {
+describe("a stream's send window", () => {
+  it('grows while it is too small and responses are fast, and shrinks when they are slow', () => {
     const window = new SendWindow();
     const first = fill(window);
     window.noteRoundTrip(10);
@@ -26,14 +26,14 @@ describe('the window of a stream', () => {
     expect(fill(window)).toBeLessThan(first / 4);
   });
 
-  it('does not take a node that is far away for a slow one', () => {
+  it('does not mistake a distant node for a slow one', () => {
     const window = new SendWindow();
     const first = fill(window);
     for (let i = 0; i < 10; i++) window.noteRoundTrip(450);
     expect(fill(window)).toBeGreaterThanOrEqual(first);
   });
 
-  it('has room again when half of it is free, and always for one operation', () => {
+  it('reopens when half of it is free, and always admits one operation', () => {
     const window = new SendWindow();
     let count = 0;
     for (; !window.isFull; count++) window.add(100, false);
@@ -45,7 +45,7 @@ describe('the window of a stream', () => {
     expect([other.isFull, other.remove(16 * 1024 * 1024, false), other.isFull]).toEqual([true, true, false]);
   });
 
-  it('holds few reads once values are large', () => {
+  it('admits few reads once values are large', () => {
     const window = new SendWindow();
     for (let i = 0; i < 100; i++) window.noteValue(1024 * 1024);
     expect(fill(window, 100, true)).toBeLessThanOrEqual(3);

@@ -1,4 +1,4 @@
-/** What callers are told of failures. */
+/** How failures are reported to callers. */
 import { expect, test } from 'vitest';
 import { ERROR_REASONS } from '../../../../src/base/index.js';
 import { errorOf, type ClientOperation } from '../../../../src/client/connections/operation.js';
@@ -7,7 +7,7 @@ import { OperationKind } from '../../../../src/codec/cache/index.js';
 test.each([
   ['get', 'UNAVAILABLE'],
   ['set', 'OUTCOME_UNKNOWN'],
-] as const)('a %s whose entry was left open by a node that stopped is told as %s', (kind, code) => {
+] as const)('a %s whose entry was left unresolved by a stopped node is reported as %s', (kind, code) => {
   const message = {
     reason: ERROR_REASONS.OUTCOME_UNKNOWN.number,
     message: 'the node is stopping',

@@ -1,4 +1,4 @@
-/** Which writes came too late on their key: all that did, and none on another key. */
+/** The index finds every superseded write on a key, and none on other keys. */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8, Prng } from '../../../../src/base/index.js';
 import { KeyIndex } from '../../../../src/client/dispatch/key-index.js';
@@ -43,7 +43,7 @@ it('no key is read while operations are answered in order', () => {
 });
 
 describe('an answered operation', () => {
-  it('overtakes the earlier writes on its key alone', () => {
+  it('overtakes only the earlier writes on its key', () => {
     const index = indexOf([
       { key: 'a', isWrite: true },
       { key: 'b', isWrite: true },
@@ -71,7 +71,7 @@ describe('an answered operation', () => {
     for (let slot = 0; slot < 1000; slot++) if (index.isSuperseded(slot)) throw new Error(`${slot} is`);
   });
 
-  it('is found as a search through all would find it', () => {
+  it('gives the same result as a linear search', () => {
     const prng = new Prng(5);
     for (let round = 0; round < 200; round++) {
       const operations = Array.from({ length: 40 }, () => ({

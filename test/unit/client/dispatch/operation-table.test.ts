@@ -1,4 +1,4 @@
-/** The operation table: ids that come back only after very long, lists in order, growth. */
+/** The operation table: id reuse, list order and growth. */
 import { describe, expect, it } from 'vitest';
 import { EMPTY_BYTES, Prng } from '../../../../src/base/index.js';
 import { OperationKind } from '../../../../src/codec/cache/index.js';
@@ -22,7 +22,7 @@ const operation: ClientOperation = {
 };
 
 describe('ids', () => {
-  it('do not come back within a million operations, and old ones name nothing', () => {
+  it('are not reused within a million operations, and old ones match nothing', () => {
     const table = new OperationTable();
     const first = table.add(operation, 0, 1, 0);
     const firstId = table.idOf(first);
@@ -35,7 +35,7 @@ describe('ids', () => {
     expect(table.rowOf(firstId)).toBe(-1);
   });
 
-  it('fit 32 bits and find their slot, with as many operations as there may be', () => {
+  it('fit in 32 bits and find their slot, even with the maximum number of operations', () => {
     const table = new OperationTable();
     const slots = Array.from({ length: 131_072 }, (_, i) => table.add(operation, 0, i, 1));
     expect(new Set(slots).size).toBe(131_072);
@@ -49,7 +49,7 @@ describe('ids', () => {
     expect(visited).toHaveLength(10);
   });
 
-  it('are new for another attempt', () => {
+  it('change with each attempt', () => {
     const table = new OperationTable();
     const slot = table.add(operation, 0, 1, 0);
     const id = table.idOf(slot);
@@ -59,7 +59,7 @@ describe('ids', () => {
 });
 
 describe('lists', () => {
-  it('are in the order of the calls, however slots come and go', () => {
+  it('stay in call order as slots are allocated and freed', () => {
     const table = new OperationTable();
     const list = createList(Place.refused);
     const prng = new Prng(7);

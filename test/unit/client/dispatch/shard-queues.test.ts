@@ -1,4 +1,4 @@
-/** The order in which a client's operations are sent, and what is sent again: the rules alone, without streams and timers. */
+/** The order in which a client sends and retries operations. Tests only the rules, without streams or timers. */
 import { describe, expect, it } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError, type ErrorReason } from '../../../../src/base/index.js';
 import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js';
@@ -48,7 +48,7 @@ class Client {
     return row;
   }
 
-  /** Sends what may be sent to this stream; returns the names, and of what failed before. */
+  /** Sends all eligible operations to this stream. Returns their names, and the names of those that failed first. */
   send(stream: string): string[] {
     const { queues } = this;
     const sent: string[] = [];
@@ -87,7 +87,7 @@ class Client {
 }
 
 describe('streams', () => {
-  it('change only when nothing of the queue is unanswered', () => {
+  it('change only when the queue has no unanswered operations', () => {
     const client = new Client();
     const first = client.call('set', 'a');
     expect(client.send('one')).toEqual(['set a']);
@@ -97,7 +97,7 @@ describe('streams', () => {
     expect(client.send('two')).toEqual(['set b']);
   });
 
-  it('bring results for what is on them alone', () => {
+  it('deliver results only for their own operations', () => {
     const client = new Client();
     const { queues } = client;
     const row = client.call('get', 'a');
@@ -111,8 +111,8 @@ describe('streams', () => {
   });
 });
 
-describe('refused operations', () => {
-  it('wait for what is on the stream, go alone, and hold back what was never sent', () => {
+describe('rejected operations', () => {
+  it('wait for in-flight operations, are retried alone, and hold back unsent operations', () => {
     const client = new Client();
     const { queues } = client;
     const [a, b] = [client.call('set', 'a'), client.call('set', 'b')];
@@ -128,7 +128,7 @@ describe('refused operations', () => {
     expect(client.send('one')).toEqual(['set c', 'set d']);
   });
 
-  it('wait for the pause of their queue', () => {
+  it("wait for their queue's backoff", () => {
     const client = new Client();
     const { queues } = client;
     const row = client.call('set', 'a');
@@ -154,14 +154,14 @@ describe('refused operations', () => {
     expect(client.send('one')).toEqual(['set a: OVERLOADED', 'set b']);
   });
 
-  // The last operation is answered, and all before it are refused. A transaction is named by its keys.
+  // The last operation is answered, and all earlier ones are rejected. A transaction is named by its keys.
   it.for([
     ['set b, set c, transaction ab', 'set b: OVERLOADED, set c'],
     ['transaction ab, transaction ac, get b', 'transaction a: OVERLOADED, transaction a'],
     ['transaction ab, transaction ad, transaction cb', 'transaction a: OVERLOADED, transaction a'],
     ['set a, get b, clear x', 'set a: OVERLOADED, get b'],
     ['clear x, set a', 'clear x: OVERLOADED'],
-  ] as const)('count with all keys of a transaction or a clear: %s', ([calls, repeated]) => {
+  ] as const)('consider all keys of a transaction or a clear: %s', ([calls, repeated]) => {
     const client = new Client();
     const rows = calls.split(', ').map((call) => {
       const [kind, [key, ...others]] = call.split(' ') as [Kind, string];
@@ -195,14 +195,14 @@ describe('refused operations', () => {
     ]);
   });
 
-  it('fail when no repetition helps', () => {
+  it('fail when a retry cannot help', () => {
     const client = new Client();
     const row = client.call('set', 'a');
     client.send('one');
     expect(client.refuse(row, 'TOO_LARGE')).toMatchObject({ code: 'TOO_LARGE' });
   });
 
-  it('fail when their deadline is over', () => {
+  it('fail when their deadline has passed', () => {
     const client = new Client();
     client.call('set', 'a');
     client.now = DEADLINE;
@@ -211,7 +211,7 @@ describe('refused operations', () => {
 });
 
 describe('lost operations', () => {
-  it('are sent again if they read; a write without a session is not', () => {
+  it('are retried if they are reads, but not if they are writes without a session', () => {
     const client = new Client();
     const [read, write] = [client.call('get', 'a'), client.call('set', 'a')];
     client.send('one');
@@ -236,8 +236,8 @@ describe('lost operations', () => {
   });
 });
 
-describe('reads that any replica may answer', () => {
-  it('have a queue of their own, and go to the leader when the replica is behind', () => {
+describe('any-replica reads', () => {
+  it('have their own queue, and go to the leader when the replica is behind', () => {
     const client = new Client();
     const { queues } = client;
     const write = client.call('set', 'a');
@@ -257,7 +257,7 @@ describe('reads that any replica may answer', () => {
 });
 
 describe('slots that move', () => {
-  it('move what waits, in order, once everything that was sent is answered', () => {
+  it('move queued operations in order, once all sent operations are answered', () => {
     const client = new Client();
     const { queues } = client;
     const first = client.call('set', 'a');
@@ -274,7 +274,7 @@ describe('slots that move', () => {
   });
 
   // The slots of the keys: b 3,300; c 7,365; a 15,495.
-  it('E222 have writes in doubt resolved by their old shard, and only those that it has not applied are sent on', () => {
+  it('E222 have in-doubt writes resolved by the old shard, and forward only those that it has not applied', () => {
     const client = new Client(true);
     const { queues } = client;
     client.splitAt(16_384);
@@ -286,7 +286,7 @@ describe('slots that move', () => {
     client.splitAt(5000);
     expect(client.send('one')).toEqual(['resolve set a', 'resolve set c']);
     queues.release(applied);
-    // Only the shard's own answer ends the doubt.
+    // Only a response from the shard itself resolves the doubt.
     expect(client.refuse(lost, 'STALE_MAP')).toBeNull();
     client.remap();
     expect([client.send('one'), queues.queueOf(later).shard]).toEqual([['resolve set c'], 1]);
@@ -298,7 +298,7 @@ describe('slots that move', () => {
     expect(client.send('two')).toEqual(['get a']);
   });
 
-  it('do not wait for a shard that loses none', () => {
+  it('do not wait for a shard that loses no slots', () => {
     const client = new Client();
     client.splitAt(8192);
     client.call('set', 'b');
@@ -307,7 +307,7 @@ describe('slots that move', () => {
     expect(client.queues.queueOf(client.call('set', 'a')).shard).toBe(1);
   });
 
-  it('are tried with one operation, so that the new shard supersedes no write that it has refused', () => {
+  it('are probed with one operation, so that the new shard supersedes no write that it has rejected', () => {
     const client = new Client();
     client.splitAt(8192);
     client.splitAt(16_384);
@@ -377,14 +377,14 @@ interface InFlight {
   readonly sequence: number;
 }
 
-/** One shard, whose nodes apply what reaches them; a write of a session once. */
+/** One shard whose nodes apply every operation that they receive. A write in a session is applied only once. */
 class RandomRun {
   private readonly client = new Client(true);
   private readonly wires = new Map<string, InFlight[]>([
     ['one', []],
     ['two', []],
   ]);
-  /** What was on a stream that broke: it may still arrive. */
+  /** Operations from a broken stream, which may still arrive. */
   private readonly stray: InFlight[] = [];
   private readonly callOfRow = new Map<number, number>();
   private readonly keyOfCall: string[] = [];
@@ -465,8 +465,8 @@ class RandomRun {
   }
 }
 
-describe('whatever is refused and lost', () => {
-  it('of the writes of a key that succeed each takes effect once, in the order of the calls', () => {
+describe('under random rejections and losses', () => {
+  it('each successful write to a key takes effect once, in call order', () => {
     let succeeded = 0;
     for (let seed = 1; seed <= 200; seed++) {
       const run = new RandomRun(new Prng(seed));

@@ -16,7 +16,7 @@ import { chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver, type Rules } from '../rules/rule-driver.js';
 import { CountingStore } from './counting-store.js';
 
-/** With it the keys of `fill` have a charge of 100 bytes. */
+/** With this value, each key that `fill` writes is charged 100 bytes. */
 const VALUE = 'v'.repeat(78);
 const keyOf = (number: number): string => `k:${String(number).padStart(4, '0')}`;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -33,7 +33,7 @@ class TierDriver extends RuleDriver {
     return must(this.kv.rules.list[0], 'rule').usage;
   }
 
-  /** Returns how many writes were taken. */
+  /** Returns how many writes were accepted. */
   fill(count: number, value = VALUE): number {
     return numbers(count).filter((i) => {
       const result = this.run(cmd.set(keyOf(i), value));
@@ -69,7 +69,7 @@ class TierDriver extends RuleDriver {
 }
 
 describe('limits', () => {
-  test('keys beyond max-memory go to disk, and writes are refused only when that is full too', () => {
+  test('keys beyond max-memory go to disk, and writes are rejected only when the disk is full too', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000 } });
     expect(shard.fill(70)).toBe(60);
     expect([shard.usage.bytesInMemory, shard.usage.coldBytes]).toEqual([1000, 5000]);
@@ -102,7 +102,7 @@ describe('limits', () => {
     expect([shard.usage.bytesInMemory, shard.usage.coldBytes]).toEqual([2000, 18_000]);
   });
 
-  test('a longer prefix uses the disk of a shorter one, and its own limit holds for both tiers', () => {
+  test("a longer prefix uses a shorter prefix's disk quota, and its own limit covers both tiers", () => {
     const shard = new TierDriver({
       k: { bytesMax: 300, diskBytesMax: 50_000 },
       'k:': { bytesMax: 2000, eviction: 'lru' },
@@ -113,7 +113,7 @@ describe('limits', () => {
     checkRuleUsage(shard.kv);
   });
 
-  test('a full shard demotes, also if the cluster evicts nothing; then it drops no key when the disk is full', () => {
+  test('a full shard demotes keys even if eviction is off, and then drops no key when the disk is full', () => {
     const shard = new TierDriver({ 'k:': { diskBytesMax: 1000 } });
     shard.fill(50);
     shard.setBudget(2000);
@@ -122,7 +122,7 @@ describe('limits', () => {
     expect([victims.length, command[0], shard.run(command)]).toEqual([30, Op.demote, 0n]);
     expect(shard.kv.figures()).toMatchObject({ items: 50, coldItems: 10 });
     expect(shard.kv.evictor).toBe(null);
-    // Where the cluster's policy evicts, those go that are still in memory.
+    // If the cluster's policy evicts, it removes the keys that are still in memory.
     expect(shard.run(encoded((w) => encodeEvict(w, victims)))).toBe(20n);
     expect(shard.kv.figures()).toMatchObject({ items: 30, coldItems: 10 });
   });
@@ -154,7 +154,7 @@ describe('limits', () => {
     expect([written, used, other].map((key) => shard.isCold(key))).toEqual([false, false, true]);
   });
 
-  test('a new rule counts cold keys, and shortens their expiries where they are', () => {
+  test('a new rule counts cold keys, and shortens their expiries in place', () => {
     const shard = new TierDriver({ k: { bytesMax: 1000, diskBytesMax: 500_000 } });
     shard.apply(...numbers(1500).map((i) => cmd.set(keyOf(i), VALUE)));
     shard.settle();
@@ -168,7 +168,7 @@ describe('limits', () => {
 });
 
 describe('use', () => {
-  test('a key comes back with its second use, keeps its version, and has no event', () => {
+  test('a key is promoted on its second use, keeps its version, and emits no event', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000, eviction: 'lru' } });
     shard.fill(40);
     const [once = '', twice = '', counter = ''] = shard.coldKeys(40);
@@ -183,7 +183,7 @@ describe('use', () => {
     expect(shard.usage.bytesInMemory).toBeLessThanOrEqual(1000);
   });
 
-  test('absent keys cost no read of the disk, a cold key one, and a scan reads no long value', () => {
+  test('an absent key costs no disk read, a cold key costs one, and a scan reads no long values', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 1_000_000 } });
     shard.fill(100, 'v'.repeat(5000));
     shard.run(cmd.set('k:short', VALUE.repeat(20)));
@@ -216,7 +216,7 @@ describe('snapshots', () => {
     expect(hashes[0]).not.toBe(hashes[1]);
   });
 
-  test('one that lacks a chunk of cold items is refused, and leaves no record behind', () => {
+  test('a snapshot that lacks a chunk of cold items is rejected, and leaves no record behind', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 50_000 } });
     shard.fill(100);
     const store = new CountingStore();
@@ -226,7 +226,7 @@ describe('snapshots', () => {
     expect(store.recordCount).toBe(0);
   });
 
-  test('a shard that is closed cuts its snapshot off, and deletes its records', () => {
+  test('closing a shard aborts its snapshot and deletes its records', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1, diskBytesMax: 50_000 } });
     shard.fill(100);
     const source = shard.kv.snapshot();
@@ -238,13 +238,13 @@ describe('snapshots', () => {
   });
 });
 
-describe('the bytes are those of test/golden/kv-cold-v1.json', () => {
+describe('the bytes match test/golden/kv-cold-v1.json', () => {
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
   const golden = JSON.parse(
     readFileSync(new URL('../../../golden/kv-cold-v1.json', import.meta.url), 'utf8'),
   ) as { 'kv snapshot': string[]; 'kv state hash': string };
 
-  test('what this program writes is the sample', () => {
+  test('this build writes the same bytes as the sample', () => {
     const shard = new TierDriver({ 'k:': { diskBytesMax: 2000 } });
     shard.apply(cmd.set('k:1', 'one'), cmd.set('k:2', 'two', { px: 5000 }));
     shard.run(cmd.inDatabase(2, cmd.set('k:3', 'three')));

@@ -1,4 +1,4 @@
-/** The filter of the cold tier against a map, while it grows and shrinks. */
+/** Compares the cold tier's filter with a map while it grows and shrinks. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { CuckooFilter, END_OF_HASHES } from '../../../../src/kv/cold/cuckoo-filter.js';
@@ -12,7 +12,7 @@ function filled(hashes: readonly number[]): CuckooFilter {
 const stampFor = (hash: number): number => (hash % 0xffff) + 1;
 const ascending = (hashes: Iterable<number>): number[] => [...hashes].sort((a, b) => a - b);
 
-test('it knows exactly its hashes, lists them in order, and gives memory back', () => {
+test('contains exactly its hashes, lists them in order, and frees memory', () => {
   const prng = new Prng(1);
   const hashes = [...new Set([0, END_OF_HASHES - 1, ...Array.from({ length: 30_000 }, () => prng.u32())])];
   const filter = filled(hashes);
@@ -27,12 +27,12 @@ test('it knows exactly its hashes, lists them in order, and gives memory back', 
   expect(filter.memoryBytes).toBeLessThanOrEqual(2 * new CuckooFilter().memoryBytes);
 });
 
-test('hashes that all want the same bucket find room', () => {
+test('stores hashes that all map to the same bucket', () => {
   const hashes = Array.from({ length: 3000 }, (_, i) => i * 256);
   expect([...filled(hashes).hashesIn(0, END_OF_HASHES)]).toEqual(hashes);
 });
 
-test('a record is due from the second after its expiry on, also after its page was split', () => {
+test('a record is due starting one second after its expiry, even after its page was split', () => {
   const prng = new Prng(2);
   const filter = new CuckooFilter();
   filter.set(7, 1, 4500);

@@ -1,10 +1,10 @@
-/** APPEND, SETRANGE, GETRANGE, STRLEN and GETDEL. What they answer was compared with Redis 7.0. */
+/** APPEND, SETRANGE, GETRANGE, STRLEN and GETDEL. The replies were compared with Redis 7.0. */
 import { describe, expect, test } from 'vitest';
 import { GROWN_VALUE_BYTES_MAX, APPLY_VALUE_BYTES_MAX } from '../../../../src/kv/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 
 describe('append', () => {
-  test('appending to an absent key creates it, also with no bytes', () => {
+  test('appending to an absent key creates it, even with no bytes', () => {
     const d = new KvDriver();
     expect(d.apply(cmd.append('k', 'ab'), cmd.append('k', ''), cmd.append('k', 'cde'))).toEqual([2n, 2n, 5n]);
     expect(d.read(cmd.get('k'))).toBe('$abcde');
@@ -22,7 +22,7 @@ describe('append', () => {
     expect(d.read(cmd.ttl('k'))).toBe(-1n);
   });
 
-  test('a value of the maximum length is allowed, and one byte more is refused and changes nothing', () => {
+  test('a value of the maximum length is allowed, and one byte more is rejected and changes nothing', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345'));
     const before = d.kv.stateHash();
@@ -53,7 +53,7 @@ describe('setRange', () => {
     expect(d.read(cmd.get('absent'))).toBe('$\0\0\0q');
   });
 
-  test('the gap has zero bytes also where the buffer has bytes of an earlier command', () => {
+  test('the gap is zero-filled even where the buffer holds bytes of an earlier command', () => {
     const d = new KvDriver();
     d.apply(cmd.append('k', 'secret secret'), cmd.setRange('n', 6, '!'));
     expect(d.read(cmd.get('n'))).toBe('$\0\0\0\0\0\0!');
@@ -76,7 +76,7 @@ describe('setRange', () => {
     expect(d.read(cmd.get('k'))).toBe('$hello!');
   });
 
-  test('a result above the limit is refused and changes nothing, however short the command is', () => {
+  test('a result above the limit is rejected and changes nothing, however short the command is', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345678'));
     const before = d.kv.stateHash();

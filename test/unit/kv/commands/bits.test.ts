@@ -1,6 +1,5 @@
 /**
- * Commands on bits against the simplest model there is: a value as a text of zeros and ones. What Redis answers to them is
- * in test/data/resp/bits.txt.
+ * Compares bit commands with a simple model, a string of zeros and ones. Redis' replies are in test/data/resp/bits.txt.
  */
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
@@ -20,7 +19,7 @@ function randomValue(prng: Prng, lengthMax: number): Uint8Array {
   return Uint8Array.from({ length: prng.between(0, lengthMax) }, () => style ?? prng.between(0, 255));
 }
 
-test('counting and finding bits agrees with a text of zeros and ones, in any range', () => {
+test('counting and finding bits agrees with the string model, in any range', () => {
   const prng = new Prng(7);
   for (let round = 0; round < 2000; round++) {
     const value = randomValue(prng, 14);
@@ -47,7 +46,7 @@ test('counting and finding bits agrees with a text of zeros and ones, in any ran
   }
 });
 
-test('without an end the first clear bit of a value of ones is behind it', () => {
+test('without an end offset, the first clear bit of an all-ones value is just past its end', () => {
   const d = new KvDriver();
   d.apply(cmd.set('k', Uint8Array.of(255, 255)), cmd.set('empty', ''));
   expect(d.read(call('bitpos', 'k', 0))).toBe(16n);
@@ -57,7 +56,7 @@ test('without an end the first clear bit of a value of ones is behind it', () =>
 });
 
 describe('setBit', () => {
-  test('sets and clears, makes the value longer, keeps the expiry, and returns the bit as it was', () => {
+  test('sets and clears bits, extends the value, keeps the expiry, and returns the old bit', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'a', { px: 500 }));
     expect(d.apply(call('setbit', 'k', 6, 1), call('setbit', 'k', 23, 1))).toEqual([0n, 0n]);
@@ -69,7 +68,7 @@ describe('setBit', () => {
     expect(d.read(cmd.get('k'))).toBe('$a\0\x01');
   });
 
-  test('a bit that is there already changes nothing, not even the version', () => {
+  test('setting a bit to its current value changes nothing, not even the version', () => {
     const d = new KvDriver();
     d.run(call('setbit', 'k', 9, 1));
     const before = d.kv.stateHash();
@@ -77,13 +76,13 @@ describe('setBit', () => {
     expect(d.kv.stateHash()).toBe(before);
   });
 
-  test('a clear bit beyond the end makes the value longer all the same', () => {
+  test('clearing a bit beyond the end still extends the value', () => {
     const d = new KvDriver();
     expect(d.run(call('setbit', 'k', 8, 0))).toBe(0n);
     expect(d.read(cmd.get('k'))).toBe('$\0\0');
   });
 
-  test('a value that would be too long is refused', () => {
+  test('a value that would be too long is rejected', () => {
     const badOffset = '-ERR bit offset is not an integer or out of range';
     const d = new KvDriver({ valueBytesMax: 8 });
     expect(d.run(call('setbit', 'k', 64, 1))).toBe(badOffset);
@@ -95,7 +94,7 @@ describe('setBit', () => {
   });
 });
 
-test('bitOp agrees with the operators on texts of zeros and ones', () => {
+test('bitOp agrees with the string model', () => {
   const prng = new Prng(8);
   const combine = {
     and: (a: string, b: string) => (a === '1' && b === '1' ? '1' : '0'),
@@ -121,7 +120,7 @@ test('bitOp agrees with the operators on texts of zeros and ones', () => {
   }
 });
 
-test('NOT turns every bit round, and an empty result deletes the target', () => {
+test('NOT flips every bit, and an empty result deletes the target', () => {
   const d = new KvDriver();
   d.apply(cmd.set('k', Uint8Array.of(0, 255, 0x0f)), cmd.set('old', 'x'));
   expect(d.run(call('bitop', 'not', 'n', 'k'))).toBe(3n);
@@ -130,7 +129,7 @@ test('NOT turns every bit round, and an empty result deletes the target', () => 
   expect(d.read(cmd.get('old'))).toBeNull();
 });
 
-test('integers of any number of bits are read, set and added as by a text of zeros and ones', () => {
+test('integers of any width are read, set and incremented as in the string model', () => {
   const prng = new Prng(9);
   for (let round = 0; round < 1500; round++) {
     const value = randomValue(prng, 12);

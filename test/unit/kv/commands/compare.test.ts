@@ -1,4 +1,4 @@
-/** SET and DELEX with conditions on the present value, and its digest. The digests were made with another implementation. */
+/** SET and DELEX with conditions on the current value or its digest. Another implementation generated the digests. */
 import { describe, expect, test } from 'vitest';
 import { call, cmd, KvDriver } from '../kv-driver.js';
 
@@ -15,7 +15,7 @@ test.each([
   [200, 'f42a8864feaf0703'],
   [1000, 'd33dd80b46f60e50'],
   [5000, '1b74bda2c82a8c7a'],
-])('the digest of %i bytes is that of XXH3', (length, digest) => {
+])('the digest of %i bytes matches XXH3', (length, digest) => {
   const d = new KvDriver({ valueBytesMax: 10_000 });
   d.run(cmd.set('k', counting(length)));
   expect(d.read(call('digest', 'k'))).toBe(`$${digest}`);
@@ -23,7 +23,7 @@ test.each([
   expect(d.run(call('delex', 'k', 'ifdeq', digest))).toBe(1n);
 });
 
-describe('a condition on the present value', () => {
+describe('a condition on the current value', () => {
   test('decides whether the new one is set', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old', { px: 500 }));
@@ -34,7 +34,7 @@ describe('a condition on the present value', () => {
     expect(d.read(cmd.getMeta('k'))).toEqual(['$new', 2n, -1n]);
   });
 
-  test('an absent key is equal to nothing', () => {
+  test('an absent key never compares equal', () => {
     const d = new KvDriver();
     expect(d.run(call('set', 'k', 'v', 'ifeq', ''))).toBeNull();
     expect(d.run(call('set', 'k', 'v', 'ifdeq', '0'.repeat(16)))).toBeNull();
@@ -51,7 +51,7 @@ describe('a condition on the present value', () => {
     expect(d.read(cmd.get('k'))).toBe('$new');
   });
 
-  test('an absolute expiry of the past deletes the key; SET has no other flags beside a condition', () => {
+  test('an absolute expiry in the past deletes the key; SET accepts no other flags with a condition', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old'));
     expect(d.run(call('set', 'k', 'new', 'ifeq', 'old', 'xx'))).toBe('-ERR syntax error');

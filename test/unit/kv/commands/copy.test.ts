@@ -1,4 +1,4 @@
-/** Copying and moving values to other keys, and MSETNX. What Redis answers is in test/data/resp/keys-of-one-shard.txt. */
+/** Copying and moving values to other keys, and MSETNX. Redis' replies are in test/data/resp/keys-of-one-shard.txt. */
 import { describe, expect, test } from 'vitest';
 import { encodeSetBudget, growth, growthOf } from '../../../../src/kv/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
@@ -11,7 +11,7 @@ function budget(bytesMax: number): Uint8Array {
 }
 
 describe('copy', () => {
-  test('takes value and expiry, under a new version, and leaves the source as it is', () => {
+  test('copies the value and expiry under a new version, and leaves the source unchanged', () => {
     const d = new KvDriver();
     d.run(cmd.set('a', 'value', { px: 700 }));
     expect(d.run(call('copy', 'a', 'b'))).toBe(1n);
@@ -68,7 +68,7 @@ describe('copy', () => {
 });
 
 describe('memory for copies', () => {
-  test('a shard refuses copies that exceed its budget by more than a sixteenth; a move needs nothing', () => {
+  test('a shard rejects copies that exceed its budget by more than a sixteenth; a move needs no memory', () => {
     const d = new KvDriver();
     d.apply(budget(3200), cmd.set('a', 'x'.repeat(1000)));
     expect(d.apply(call('copy', 'a', 'b'), call('copy', 'a', 'c'))).toEqual([1n, 1n]);
@@ -77,7 +77,7 @@ describe('memory for copies', () => {
     expect(d.run(call('rename', 'a', 'd'))).toBe('OK');
   });
 
-  test('the leader asks for as much as the copied values have now', () => {
+  test('the leader reserves the current size of the copied values', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', 'x'.repeat(1000)), cmd.set('b', 'y'.repeat(10)));
     const grows = (command: Uint8Array): number =>

@@ -53,7 +53,7 @@ class Log {
     return results;
   }
 
-  /** Names of all items, as a policy would choose them. */
+  /** References to all items, as a policy would choose them. */
   names(): ItemRef[] {
     this.kv.setEviction('lfu', 1);
     const into: ItemRef[] = [];
@@ -99,7 +99,7 @@ describe('evict', () => {
     const names = log.names();
     expect(names).toHaveLength(4);
     const before = log.kv.lastVersion;
-    // Rewritten, moved in its expiry, and deleted and set again: all three survive.
+    // One key is rewritten, one has its expiry changed, and one is deleted and set again. All three survive.
     log.apply(cmd.set('a', 'new'), cmd.persist('d'), cmd.many('del', ['c']), cmd.set('c', 'again'));
     expect(log.apply(evict(names))).toEqual([int(1)]);
     expect(log.apply(cmd.many('exists', ['a', 'c', 'd']), cmd.many('exists', ['b']))).toEqual([
@@ -181,7 +181,7 @@ describe('encoding of the budget’s commands and of a snapshot', () => {
     };
   }
 
-  it('is that of the golden file', () => {
+  it('matches the golden file', () => {
     expect(samples()).toEqual(golden);
   });
 });
@@ -228,7 +228,7 @@ describe('the most memory that a command may add', () => {
     const kv = makeKv();
     const key = (): string => `k${prng.below(8)}`;
     const value = (): string => 'v'.repeat(prng.below(40));
-    // The longest sums: -9e308 is 310 bytes, made of six.
+    // The longest sums: the six bytes -9e308 expand to 310 bytes.
     const amounts = ['.5', '-1e-17', '0.1234567890123456789', '-9e308', '9e308', '-1', '1e16'];
     const makers = [
       () => cmd.set(key(), value()),

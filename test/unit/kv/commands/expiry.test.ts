@@ -98,7 +98,7 @@ describe('expired items', () => {
     d.apply();
     const gone = [null, -2n, '+none', 0n, [null, null]];
     expect(reads.map((read) => d.read(read))).toEqual(gone);
-    // What was seen as gone stays gone for a leader whose clock is slower.
+    // A key that was seen as expired stays expired for a leader with a slower clock.
     expect(reads.map((read) => d.read(read, at - 50))).toEqual(gone);
     expect(d.read(cmd.dbsize())).toBe(1n);
     expect(d.reap()).toBe(1n);
@@ -143,7 +143,7 @@ describe('expired items', () => {
 });
 
 describe('reaping', () => {
-  test('E89: an item that was overwritten, persisted or prolonged since it was found stays', () => {
+  test('E89: an item that was overwritten, persisted or extended after it was found is kept', () => {
     const d = new KvDriver();
     for (const key of ['again', 'persisted', 'prolonged', 'dead']) d.run(cmd.set(key, 'v', { px: 10 }));
     const chosen = d.kv.dueForReap(d.nowMs + 10, 100);
@@ -169,7 +169,7 @@ describe('reaping', () => {
     expect(d.reap()).toBe(0n);
   });
 
-  test('expired items are found in portions until none is left', () => {
+  test('expired items are found in batches until none is left', () => {
     const d = new KvDriver();
     for (let i = 0; i < 5000; i++) d.run(cmd.set(`k${i}`, 'v', i % 2 ? { px: 1 + (i % 100) } : {}));
     expect(d.kv.nextDueMs()).toBe(d.nowMs + 2);
@@ -221,7 +221,7 @@ test('E90 replay after a checkpoint revives no key, loses none early, and change
       applyTo(kv, d.log[i] as Uint8Array, i + 1);
       expect(kv.hashAt(i + 1)).toBe(d.kv.hashAt(i + 1));
     }
-    // The time of the restart has no part in it: what is asked for is judged by the log's.
+    // The restart time is irrelevant, because expiry is evaluated against the log's time.
     const restarted = new KvDriver();
     restarted.kv = kv;
     for (const nowMs of [d.nowMs - 150, d.nowMs, d.nowMs + 60, d.nowMs + 3_600_000]) {
@@ -251,7 +251,7 @@ test('E89 a reap with an older version or another hash removes nothing', () => {
     encodeReap(w, [{ ...wrong, hash: wrong.hash >>> 0 }]);
     expect(d.run(w.take())).toBe(0n);
   }
-  // Overwritten after it was expired, with a life of its own: another item.
+  // The key is overwritten after it expired and has a new TTL, so it is a different item.
   d.run(cmd.set('k', 'w', { px: 10 }));
   d.nowMs += 10;
   const w = new ByteWriter();

@@ -1,4 +1,4 @@
-/** GETEX and EXPIRETIME. What they answer was compared with Redis 7.0. */
+/** GETEX and EXPIRETIME. The replies were compared with Redis 7.0. */
 import { describe, expect, test } from 'vitest';
 import { cmd, KvDriver } from '../kv-driver.js';
 
@@ -45,7 +45,7 @@ describe('getEx', () => {
     expect(d.kv.stateHash()).toBe(before);
   });
 
-  test('an impossible time is refused, and PERSIST together with a time is a syntax error', () => {
+  test('an invalid time is rejected, and PERSIST together with a time is a syntax error', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
     const before = d.kv.stateHash();

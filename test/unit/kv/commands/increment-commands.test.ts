@@ -3,7 +3,7 @@ import { Prng } from '../../../../src/base/index.js';
 import { createKv } from '../../../../src/kv/index.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 
-/** The sum of two numbers as text, by way of a key. */
+/** Adds two numbers, given as text, by incrementing a key. */
 function sum(present: string, amount: string): Shown {
   const d = new KvDriver();
   d.run(cmd.set('n', present));
@@ -31,7 +31,7 @@ test('sums of random decimals are exact, whichever way they are spelled', () => 
     return sign + text.slice(0, text.length - digits) + (fraction === '' ? '' : `.${fraction}`);
   };
   for (let round = 0; round < 300; round++) {
-    // Fifteen digits each, seven of them behind the point.
+    // Fifteen digits each, seven of them after the decimal point.
     const [a, b] = [prng.between(-1e15, 1e15), prng.between(-1e15, 1e15)].map(BigInt) as [bigint, bigint];
     const spelled = prng.chance(0.5) ? `${b}e-7` : asText(b, 7);
     expect(sum(asText(a, 7), spelled)).toBe(`$${asText(a + b, 7)}`);
@@ -39,7 +39,7 @@ test('sums of random decimals are exact, whichever way they are spelled', () => 
 });
 
 describe('numbers are read and printed', () => {
-  test('as Redis takes it: signs, bare points, exponents', () => {
+  test('as in Redis: signs, bare decimal points, exponents', () => {
     const rows: [string, string, string][] = [
       ['10.50', '0.1', '10.6'],
       ['5.0e3', '2.0e2', '5200'],
@@ -56,7 +56,7 @@ describe('numbers are read and printed', () => {
     for (const [present, amount, expected] of rows) expect(sum(present, amount)).toBe(`$${expected}`);
   });
 
-  test('rounded, half to even, to 17 significant digits and 17 behind the point', () => {
+  test('rounded half to even, to 17 significant digits and 17 decimal places', () => {
     expect(sum('12345678901234567', '0.5')).toBe('$12345678901234568');
     expect(sum('12345678901234566', '0.5')).toBe('$12345678901234566');
     expect(sum('-12345678901234567', '-0.5')).toBe('$-12345678901234568');
@@ -68,7 +68,7 @@ describe('numbers are read and printed', () => {
     expect(sum('1e300', '-1e-300')).toBe(`$1${'0'.repeat(300)}`);
   });
 
-  test('texts that are no numbers are refused, and nothing changes', () => {
+  test('non-numeric strings are rejected, and nothing changes', () => {
     const wrong = [
       '',
       ' 1',
@@ -98,7 +98,7 @@ describe('numbers are read and printed', () => {
     expect(d.kv.stateHash()).toBe(before);
   });
 
-  test('infinity, and any sum that large, is refused with an error of its own', () => {
+  test('infinity, and any sum that large, is rejected with its own error', () => {
     const large = ['inf', '-INFINITY', '+Inf', '1e309', '1e99999999999', '9'.repeat(310)];
     for (const text of large) {
       expect(sum('1', text), text).toBe('-infinite');
@@ -121,7 +121,7 @@ test('an absent or expired key counts as 0; the expiry of an existing one stays'
   expect(d.read(cmd.ttl('n'))).toBe(-1n);
 });
 
-test('a sum that is longer than the longest value is refused', () => {
+test('a sum that exceeds the maximum value length is rejected', () => {
   const d = new KvDriver({ valueBytesMax: 20 });
   expect(d.run(cmd.incrByFloat('n', '1e19'))).toBe('$10000000000000000000');
   expect(d.run(cmd.incrByFloat('n', '1e20'))).toBe('-tooLarge');

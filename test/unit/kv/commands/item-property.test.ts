@@ -1,4 +1,4 @@
-/** What OBJECT and MEMORY USAGE tell of an item. */
+/** What OBJECT and MEMORY USAGE report about an item. */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeSetBudget } from '../../../../src/kv/index.js';
@@ -12,7 +12,7 @@ function withBudget(): KvDriver {
   return d;
 }
 
-test('the encoding is that of a value that Redis has just stored', () => {
+test('the encoding matches what Redis reports for a newly stored value', () => {
   const d = new KvDriver();
   const rows = [
     ['12', 'int'],
@@ -35,7 +35,7 @@ test('the charge is what the item counts in the budget', () => {
   expect(d.read(call('memory|usage', 'usage', 'key'))).toBe(BigInt(d.kv.charge));
 });
 
-test('how often a key is used is known with the policy lfu, and asking is no use', () => {
+test('the lfu policy tracks access frequency, and querying it does not count as an access', () => {
   const d = withBudget();
   const frequency = call('object|freq', 'freq', 'k');
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
@@ -56,7 +56,7 @@ test('with the policy lfu the number is 0 while the shard has no budget, and evi
   expect(d.read(call('object|freq', 'freq', 'k'))).toBe(0n);
 });
 
-test('a transaction that writes never sees how often a key is used, since replicas know different numbers', () => {
+test('a write transaction never sees access frequencies, because they differ between replicas', () => {
   const d = withBudget();
   d.kv.setEviction('lfu', 1);
   const frequency = call('object|freq', 'freq', 'k');

@@ -1,9 +1,9 @@
-/** The longest common subsequence, compared with the table that the textbook fills in. */
+/** The longest common subsequence, compared with the textbook algorithm. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { call, cmd, KvDriver } from '../kv-driver.js';
 
-/** As Redis chooses among several: the way back through the table drops from `a` only if that is the better choice. */
+/** Breaks ties as Redis does: backtracking drops a byte from `a` only if that is strictly better. */
 function textbook(a: string, b: string): string {
   const table = Array.from({ length: a.length + 1 }, () => new Array<number>(b.length + 1).fill(0));
   const at = (i: number, j: number): number => table[i]?.[j] as number;
@@ -25,7 +25,7 @@ function textbook(a: string, b: string): string {
   return text;
 }
 
-test('text and length are those of the textbook, whatever the lengths are', () => {
+test('the string and its length match the textbook algorithm for any input lengths', () => {
   const prng = new Prng(3);
   const draw = (): string =>
     Array.from({ length: prng.pick([0, 1, 5, 31, 32, 33, 64, 100]) }, () =>
@@ -41,7 +41,7 @@ test('text and length are those of the textbook, whatever the lengths are', () =
   }
 });
 
-test('places are those of the parts that are consecutive in both values, from the last to the first', () => {
+test('match positions cover the runs that are contiguous in both values, from last to first', () => {
   const d = new KvDriver();
   d.apply(cmd.set('a', 'ohmytext'), cmd.set('b', 'mynewtext'));
   const text = [[4n, 7n], [5n, 8n], 4n];
@@ -55,7 +55,7 @@ test('places are those of the parts that are consecutive in both values, from th
   ]);
 });
 
-test('an absent value is an empty one; values that are too long together are refused', () => {
+test('an absent value counts as empty; values that are too long together are rejected', () => {
   const d = new KvDriver({ valueBytesMax: 2 ** 20 });
   d.apply(cmd.set('long', new Uint8Array(2 ** 14)), cmd.set('longer', new Uint8Array(2 ** 12 + 1)));
   expect(d.read(call('lcs', 'long', 'absent'))).toBe('$');

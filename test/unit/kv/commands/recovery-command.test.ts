@@ -1,4 +1,4 @@
-/** What a shard drops on purpose after a lost majority: sessions, and positions in its feed. */
+/** After a lost majority, a shard deliberately drops its sessions and feed positions. */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { createKv, encodeRecovered, KvError, Tag, type Kv } from '../../../../src/kv/index.js';
@@ -14,13 +14,13 @@ function recovered(): Uint8Array {
   return w.take();
 }
 
-/** INCR of the key under a session that was granted then. */
+/** An INCR of the key in a session that was granted at `grantedMs`. */
 function incr(session: number, grantedMs: number, sequence = 1): Uint8Array {
   const fields = { session, grantedMs, lifetimeMs: 600_000, sequence, lowestUnanswered: 1 };
   return cmd.inSession(cmd.incrby('n', 1n), fields);
 }
 
-/** The bytes of the answer. */
+/** Returns the result's bytes. */
 function apply(kv: Kv, index: number, term: number, nowMs: number, command: Uint8Array): number[] {
   let answer: number[] = [];
   kv.apply(index, term, encodeEntry(nowMs, [command]), {
@@ -42,7 +42,7 @@ const EXPIRED = [Tag.error, KvError.sessionExpired];
 const one = [Tag.int, 0, 0, 0, 0, 0, 0, 0, 1];
 const two = [Tag.int, 0, 0, 0, 0, 0, 0, 0, 2];
 
-test('E124 sessions from before the recovery are refused, known or not, here and after a snapshot; new ones are accepted', () => {
+test('E124 all sessions from before the recovery are rejected, even after a snapshot; new ones are accepted', () => {
   const kv = createKv(OPTIONS);
   expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
   expect(apply(kv, 2, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
@@ -56,7 +56,7 @@ test('E124 sessions from before the recovery are refused, known or not, here and
   expect(copyOf(kv).stateHash()).toBe(kv.stateHash());
 });
 
-test('the rule that refuses them ends when the last of them must have expired', () => {
+test('the rule that rejects old sessions ends when the last of them must have expired', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, recovered());
   expect(kv.figures().sessions).toBe(1);
@@ -65,11 +65,11 @@ test('the rule that refuses them ends when the last of them must have expired', 
   expect(kv.figures().sessions).toBe(0);
 });
 
-test('E124 every reader of the feed is told to load the whole state again, whatever its position', () => {
+test('E124 every feed reader must reload the whole state, whatever its position', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, cmd.set('a', '1'));
   const common = kv.feed.newest;
-  // What the lost majority had besides: two entries more, of the same term.
+  // The lost majority had two more entries in the same term.
   const lost = { index: 3, term: 1, version: 3 };
   const beyond = { index: 9, term: 1, version: 9 };
   apply(kv, 2, 1000, NOW_MS, recovered());

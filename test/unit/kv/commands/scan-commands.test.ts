@@ -51,14 +51,14 @@ describe('a page of keys', () => {
     expect(page(d, hashOf(all[1999]!) + 1, 5)).toEqual({ nextHash: END, keys: [] });
   });
 
-  test('does not end between two keys of one hash', () => {
+  test('does not end between two keys with the same hash', () => {
     const d = new KvDriver();
     const [one, other] = ['63930', '70248'] as const; // found by search
     const hash = hashOf(one);
     expect(hashOf(other)).toBe(hash);
     d.apply(cmd.set(other, 'v'), cmd.set(one, 'v'), cmd.set('behind', 'v'));
     expect(hashOf('behind')).toBeGreaterThan(hash);
-    // In the order of their versions, whichever the table met first.
+    // Keys are ordered by version, regardless of their order in the table.
     expect(page(d, 0, 1)).toEqual({ nextHash: hashOf('behind'), keys: [other, one] });
     expect(page(d, hash, 1).keys).toEqual([other, one]);
     d.run(cmd.set(other, 'w'));
@@ -77,7 +77,7 @@ describe('a page of keys', () => {
     expect(page(d, 0, 500, 'no*').keys).toEqual([]);
   });
 
-  test('a pattern counts bytes and case', () => {
+  test('a pattern matches bytes and is case-sensitive', () => {
     const d = new KvDriver();
     d.apply(cmd.set('Ab', ''), cmd.set(Uint8Array.of(0xff, 0x61), ''), cmd.set('', ''));
     expect(page(d, 0, 10, 'a*').keys).toEqual([]);
@@ -111,13 +111,13 @@ describe('a page of keys', () => {
     expect(page(d, 0, 40, '*a').nextHash).toBe(END);
   });
 
-  test('a pattern over 1024 bytes is refused', () => {
+  test('a pattern over 1024 bytes is rejected', () => {
     const d = filled(3);
     expect(d.read(cmd.scan(0, 10, 'x'.repeat(1025)))).toBe('-ERR pattern is longer than 1024 bytes');
     expect(page(d, 0, 10, '*'.repeat(1024)).keys).toHaveLength(3);
   });
 
-  test('a count of 0, and a hash that is out of range, are refused', () => {
+  test('a count of 0 and an out-of-range hash are rejected', () => {
     const d = filled(3);
     for (const command of [cmd.scan(0, 0), cmd.scan(END, 1), cmd.scan(-1, 1), cmd.randomKey(END)])
       expect(d.read(command)).toBe('-ERR syntax error');
@@ -143,7 +143,7 @@ describe('a page of keys', () => {
     expect(page(d, 0, 30)).toEqual({ nextHash: hashOf(inOrder(100)[30]!), keys: [] });
   });
 
-  test('is the same on every replica, however its table grew, also after loading a snapshot', () => {
+  test('is the same on every replica, however its table grew, even after loading a snapshot', () => {
     const d = filled(3000);
     for (let i = 0; i < 3000; i += 2) d.run(cmd.many('del', [`${i}`]));
     const froms = [0, 2 ** 30, hashOf('77'), 2 ** 31 + 5];
@@ -154,7 +154,7 @@ describe('a page of keys', () => {
 });
 
 describe('randomKey', () => {
-  test('is the next key in the order of hashes, and after the last the first; nil in an empty shard', () => {
+  test('is the next key in hash order, wrapping around at the end; nil in an empty shard', () => {
     const d = filled(300);
     const all = inOrder(300);
     expect(d.read(cmd.randomKey(0))).toBe('$' + all[0]);

@@ -12,7 +12,7 @@ const byDigest = (source: string): Uint8Array => evalCommand(source, [], [], { w
 const store = (script: Script, withText = true): Uint8Array =>
   encoded((w) => encodeStoreScript(w, script, withText));
 
-test('E199 a stored script runs by its digest, also after FLUSHALL and on a replica that got a snapshot', () => {
+test('E199 a stored script runs by its digest, even after FLUSHALL and on a replica that got a snapshot', () => {
   const d = new KvDriver(OPTIONS);
   expect(d.apply(byDigest(INCR), store(scriptOf(INCR), false))).toEqual(['-scriptMissing', 0n]);
   const hashBefore = d.kv.stateHash();
@@ -37,7 +37,7 @@ test.each([
   ['scripts', STORED_SCRIPTS_MAX, 20],
   ['bytes', 4, STORED_SCRIPTS_BYTES_MAX / 4],
 ])(
-  'a table that is full of %s keeps them until they have not been renewed for long',
+  'a table that is full of %s keeps them until they have gone unrenewed for a long time',
   (_what, count, length) => {
     const d = new KvDriver(OPTIONS);
     const sources = Array.from({ length: count + 1 }, (_, i) => `return ${i} --`.padEnd(length, '-'));

@@ -45,7 +45,7 @@ describe('set and get', () => {
     expect(d.read(cmd.get('k'))).toBe('$4');
   });
 
-  test('a value over the limit is refused and changes nothing', () => {
+  test('a value over the limit is rejected and changes nothing', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345678'));
     const before = d.kv.stateHash();
@@ -68,7 +68,7 @@ describe('many keys', () => {
     expect(d.read(cmd.dbsize())).toBe(1n);
   });
 
-  test('an MGET with too large a result is refused', () => {
+  test('an MGET whose result is too large is rejected', () => {
     const d = new KvDriver({ valueBytesMax: 1024 * 1024 });
     d.run(cmd.set('k', new Uint8Array(1024 * 1024)));
     expect(d.read(cmd.many('mget', new Array<string>(65).fill('k')))).toBe('-tooLarge');
@@ -110,7 +110,7 @@ describe('incrby', () => {
     expect(d.read(cmd.get('n'))).toBe('$-2');
   });
 
-  test('E126: sums are exact up to the edges of int64, and an overflow changes nothing', () => {
+  test('E126: sums are exact up to the int64 limits, and an overflow changes nothing', () => {
     const d = new KvDriver();
     const max = 2n ** 63n - 1n;
     const min = -(2n ** 63n);
@@ -138,7 +138,7 @@ describe('incrby', () => {
     }
   });
 
-  test('a value that is no integer for Redis is refused', () => {
+  test('a value that Redis does not accept as an integer is rejected', () => {
     const d = new KvDriver();
     const wrong = ['', ' 1', '1 ', '+1', '01', '-01', '-0', '-', '1.0', '1e3', 'a', '0x1', '1\n', '--1'];
     wrong.push(

@@ -1,4 +1,4 @@
-/** Transactions in a shard: several commands in one place of the log, if the watched keys have not changed. */
+/** Transactions in a shard: several commands run at one log position, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
 import { growth, growthOf, ITEM_CHARGE_BYTES, KvError, Tag } from '../../../../src/kv/index.js';
 import { cmd, encodeEntry, KvDriver } from '../kv-driver.js';
@@ -16,7 +16,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('a'))).toBeNull();
   });
 
-  it('goes on after a command that fails', () => {
+  it('continues after a failed command', () => {
     const driver = new KvDriver();
     const commands = [cmd.set('a', 'text'), cmd.incrby('a', 1n), cmd.set('b', 'there')];
     expect(driver.run(cmd.transaction(commands))).toEqual(['OK', '-notInteger', 'OK']);
@@ -56,7 +56,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.transaction(commands, [['n', 0, 16]]))).toBe('-malformed');
   });
 
-  it('is refused as a whole when one key belongs to another shard', () => {
+  it('is rejected as a whole when one key belongs to another shard', () => {
     // The slot of `foo` is 12182, that of `bar` 5061.
     const driver = new KvDriver({ firstSlot: 12000, lastSlot: 16383 });
     const others = [cmd.get('bar'), cmd.many('exists', ['foo', 'bar']), cmd.mset([['bar', '1']])];
@@ -67,7 +67,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('foo'))).toBeNull();
   });
 
-  it('changes nothing when its bytes are cut short or too long', () => {
+  it('changes nothing when its bytes are truncated or too long', () => {
     const driver = new KvDriver();
     const whole = cmd.transaction([cmd.set('a', '1'), cmd.set('b', '2')], [['c', 0]]);
     const before = driver.kv.lastVersion;
@@ -78,7 +78,7 @@ describe('transaction', () => {
     expect(driver.kv.lastVersion).toBe(before);
   });
 
-  it('refuses a version flag, a session or another transaction inside, and internal commands', () => {
+  it('rejects a nested version flag, session, transaction or internal command', () => {
     const driver = new KvDriver();
     const set = cmd.set('a', '1');
     const nested = [cmd.versioned(set), cmd.inSession(set, { sequence: 1 })];
@@ -88,7 +88,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('a'))).toBeNull();
   });
 
-  it('is applied once when it is repeated in its session', () => {
+  it('is applied once when it is retried in its session', () => {
     const driver = new KvDriver();
     const write = cmd.inSession(cmd.transaction([cmd.incrby('n', 1n), cmd.incrby('n', 1n)]), { sequence: 1 });
     expect(driver.apply(write, write)).toEqual([
@@ -98,7 +98,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('n'))).toBe('$2');
   });
 
-  it('applies all writes, but returns no more results, once these are longer than a result may be', () => {
+  it('applies all writes but stops returning results once they exceed the result size limit', () => {
     const driver = new KvDriver({ valueBytesMax: 40 * 1024 * 1024 });
     driver.run(cmd.set('large', new Uint8Array(35 * 1024 * 1024)));
     const get = cmd.get('large');
@@ -116,7 +116,7 @@ describe('transaction', () => {
 describe('readTransaction', () => {
   const commands = [cmd.get('a'), cmd.strlen('a'), cmd.many('exists', ['a', 'b'])];
 
-  it('is a read, which needs no place in the log', () => {
+  it('is a read, which needs no log entry', () => {
     const driver = new KvDriver();
     driver.run(cmd.set('a', 'value'));
     const version = versionOf(driver, 'a');
@@ -124,7 +124,7 @@ describe('readTransaction', () => {
     expect(driver.read(cmd.transaction(commands, [['a', 0]], true))).toBeNull();
   });
 
-  it('waits for the time of the log when a key in it has expired by the clock of the leader', () => {
+  it("waits for the log's time when one of its keys has expired by the leader's clock", () => {
     const driver = new KvDriver();
     driver.run(cmd.set('a', 'value', { px: 100 }));
     const read = cmd.transaction([cmd.get('b'), cmd.get('a')], [], true);
@@ -141,7 +141,7 @@ describe('readTransaction', () => {
 });
 
 describe('before it is proposed', () => {
-  it('a transaction needs room for the sum of what its commands may add', () => {
+  it('a transaction needs memory for the sum of what its commands may add', () => {
     const commands = [cmd.set('a', '12345'), cmd.get('a'), cmd.mset([['b', '1']]), cmd.many('del', ['a'])];
     const transaction = cmd.transaction(commands, [['watched', 7]]);
     expect(growthOf(transaction, 0, transaction.length)).toBe(true);

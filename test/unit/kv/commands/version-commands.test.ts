@@ -68,7 +68,7 @@ describe('cas', () => {
     expect(d.run(cmd.cas('k', version, 'b'))).toEqual([0n, BigInt(versionOf(d, 'k'))]);
   });
 
-  test('too large values and impossible times are refused, and so are other options of SET', () => {
+  test('oversized values, invalid times and other SET options are rejected', () => {
     const d = new KvDriver({ valueBytesMax: 4 });
     d.apply();
     const before = d.kv.stateHash();
@@ -115,7 +115,7 @@ test('getMeta returns value, version and remaining time, by the later of applied
   expect(d.read(cmd.getMeta('x'))).toBeNull();
 });
 
-test('every change gives a version that was never used, also after a snapshot', () => {
+test('every change gives a version that was never used, even after a snapshot', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', '1', { px: 1000 }));
   const seen = new Set<number>([versionOf(d, 'k')]);

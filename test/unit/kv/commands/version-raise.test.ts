@@ -21,7 +21,7 @@ function newer(born = 7): Kv {
   return createKv({ ...OPTIONS, initialClusterVersion: born, versions: { min: 7, max: 8 } });
 }
 
-/** What was answered, as hex. */
+/** Returns the results as hex. */
 function apply(kv: Kv, index: number, ...commands: Uint8Array[]): string[] {
   const results: string[] = [];
   kv.apply(index, 1, encodeEntry(NOW_MS, commands), {
@@ -61,7 +61,7 @@ describe('raiseVersion', () => {
     expect(a.clusterVersion).toBe(8);
   });
 
-  it('E125 is part of snapshots; a build that does not know the version refuses the snapshot and keeps its state', () => {
+  it('E125 is part of snapshots; a build that does not know the version rejects the snapshot and keeps its state', () => {
     const kv = newer();
     apply(kv, 1, raise(8), cmd.set('a', '1'));
     const copy = copyOf(kv, newer());
@@ -71,7 +71,7 @@ describe('raiseVersion', () => {
     const hash = old.stateHash();
     expect(() => copyOf(kv, old)).toThrow(UnknownVersionError);
     expect(old.stateHash()).toBe(hash);
-    // One of the older version is read by both.
+    // Both builds can read a snapshot of the older version.
     expect(copyOf(old, newer(8)).clusterVersion).toBe(7);
   });
 

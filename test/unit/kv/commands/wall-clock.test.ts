@@ -1,4 +1,4 @@
-/** Times of day in commands, while the shard's time is ahead of the wall clock. The entry says by how much. */
+/** Absolute times in commands while the shard's time is ahead of the wall clock. The entry records the offset. */
 import { expect, test } from 'vitest';
 import { withWallClock } from '../../../../src/base/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
@@ -35,7 +35,7 @@ test.each(
     'a transaction': cmd.transaction([cmd.get('k'), cmd.set('k', 'v', { pxAt: AT_MS })], [['k', 1]]),
     'a script': evalCommand(`redis.call('PEXPIREAT', 'k', '${AT_MS}')`),
   }),
-)('E127 an absolute expiry counts by the wall clock in %s', (_name, command) => {
+)('E127 an absolute expiry uses the wall clock in %s', (_name, command) => {
   const d = shard();
   applyAhead(d, command);
   expect(d.read(cmd.ttl('k'))).toBe(5000n);

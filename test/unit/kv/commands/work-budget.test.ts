@@ -1,4 +1,4 @@
-/** One budget covers a whole request with the commands that it runs, and a debt bounds what requests do together. */
+/** One budget covers a request and all the commands that it runs. A debt limits the combined work of requests. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
 import { createKv } from '../../../../src/kv/index.js';
@@ -7,7 +7,7 @@ import { applyTo, call, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFr
 
 const MIB = 1024 * 1024;
 const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
-/** Uses a whole budget in no time: it is charged for a range that BITPOS leaves at its first bit. */
+/** Uses a whole budget instantly: BITPOS is charged for the entire range but stops at the first bit. */
 const SEARCH = call('bitpos', 'long', 0);
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
   Array.from({ length: count }, () => commands).flat();
@@ -49,7 +49,7 @@ describe('a request that exceeds its budget is rolled back', () => {
     expect(d.run(cmd.transaction([...times(85, SEARCH), ...times(20, ...appends)]))).toBe('-tooMuchWork');
   });
 
-  test('its session keeps the error, so a repetition is not run again', () => {
+  test('its session keeps the error, so a retry is not run again', () => {
     const d = withValues();
     const request = cmd.inSession(cmd.transaction([cmd.incrby('n', 1n), ...times(100, SEARCH)]), {
       sequence: 1,

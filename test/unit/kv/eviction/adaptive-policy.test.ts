@@ -14,7 +14,7 @@ function mix(key: number): number {
   return (x ^ (x >>> 15)) >>> 0;
 }
 
-/** Numbers of which half are below a tenth of `keys`. */
+/** Random numbers, half of which are below a tenth of `keys`. */
 function skewed(prng: Prng, keys: number): number {
   return Math.floor(keys * prng.unit() ** 3.3);
 }
@@ -69,7 +69,7 @@ describe.each([LONG_WINDOW, SHORT_WINDOW])('a shadow cache with parameters %j', 
     expect(shadow.hits).toBe(0);
     for (let key = 0; key < 50; key++) shadow.onRead(mix(key));
     expect(shadow.hits).toBe(50);
-    // Of 5,000 keys asked for in turn no cache of 50 hits more than 1 in 100.
+    // When 5,000 keys are requested in a loop, a cache of 50 hits at most 1% of the time.
     shadow.hits = 0;
     for (let i = 0; i < 50_000; i++) shadow.onRead(mix(100 + (i % 5000)));
     expect(shadow.hits).toBeLessThanOrEqual(500);

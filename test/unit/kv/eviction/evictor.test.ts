@@ -26,11 +26,11 @@ function mix(key: number): number {
   return (x ^ (x >>> 15)) >>> 0;
 }
 
-/** A table of 32 pages, and a client beside it: asks for keys, and sets what was missing. */
+/** A 32-page table with a cache-aside client, which reads keys and sets the missing ones. */
 class Shard {
   readonly held = new Map<number, Held>();
   readonly evictor: Evictor;
-  /** Work: pages swept, and items looked at on them. */
+  /** Work counters: pages swept, and items visited on those pages. */
   sweeps = 0;
   looks = 0;
   private readonly pages: Map<number, Held>[] = [];
@@ -140,7 +140,7 @@ describe.each(POLICIES)('policy %s', (policy) => {
   it('visits a bounded number of pages in a call, and about 20 items for each that it chooses', () => {
     const shard = filled(policy, 1000);
     for (let round = 0; round < 20; round++) shard.evictor.choose(Number.MAX_SAFE_INTEGER, 1000, []);
-    // 128 pages at most, and as many for each of the 64 that are named where too few are low.
+    // At most 128 pages, plus as many for each of the 64 items that are chosen when too few rank low.
     const before = shard.sweeps;
     shard.evictor.choose(Number.MAX_SAFE_INTEGER, 1000, []);
     expect(shard.sweeps - before).toBeLessThanOrEqual(128 + 64 * 128);
@@ -213,7 +213,7 @@ describe('policy lfu', () => {
 describe('policy lru', () => {
   it('evicts the items that were not used lately', () => {
     const shard = filled('lru', 1000);
-    shard.set(5000); // the first to need room: from here on uses are known
+    shard.set(5000); // the first write that needs an eviction; accesses are tracked from here on
     for (let round = 0; round < 10; round++) {
       for (let key = 0; key < 400; key++) shard.ask(key);
       for (let key = 0; key < 100; key++) shard.ask(10_000 + 100 * round + key);

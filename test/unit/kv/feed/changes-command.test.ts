@@ -1,4 +1,4 @@
-/** The read `changes`, where it differs from the feed that it reads (feed.test.ts). */
+/** The `changes` read, where it differs from the underlying feed (feed.test.ts). */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
@@ -60,7 +60,7 @@ it('has the bytes of the golden file', () => {
   );
 });
 
-it('goes on from before the window only if no change and no election lies between', () => {
+it('resumes from before the window only if there was no change or election in between', () => {
   const kv = shardWith('a', 'b');
   kv.feed.restartAt(9, 2);
   const statuses = [

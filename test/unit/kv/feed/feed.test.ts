@@ -30,7 +30,7 @@ function read(kv: Kv, from: FeedPosition, bytesMax = 1 << 20): { answer: FeedAns
   return { answer, told };
 }
 
-/** Everything told behind a position. */
+/** All events after a position. */
 function toldSince(kv: Kv, from: FeedPosition): string[] {
   const { answer, told } = read(kv, from);
   expect(answer.kind).toBe(told.length > 0 ? 'changes' : 'end');
@@ -101,7 +101,7 @@ describe('events', () => {
     d.nowMs += 20;
     expect(d.kv.encodeReap(d.nowMs, 10, w)).toBe(2);
     const from = d.kv.feed.newest;
-    // Expired, and absent by rule: a write of it is told, its end is not.
+    // The key has expired and counts as absent. A write to it has an event, but its expiry doesn't.
     d.apply(cmd.many('del', ['dead']), cmd.set('again', '3'), w.take());
     expect(toldSince(d.kv, from)).toEqual(['3 set again', '4 expired dead']);
   });
@@ -156,13 +156,13 @@ describe('positions', () => {
     }
     expect(seen).toEqual(toldSince(d.kv, FEED_START));
     expect(wholes).toEqual([false, false, true, false, false, true, false, false, true]);
-    // Less than an event takes one all the same; a byte short of three, two.
+    // A limit smaller than one event still returns one. A limit one byte short of three events returns two.
     expect(read(d.kv, FEED_START, 0).told).toHaveLength(1);
     expect(read(d.kv, FEED_START, 3 * oneEvent - 1).told).toHaveLength(2);
     expect(read(d.kv, FEED_START, 3 * oneEvent).told).toHaveLength(3);
   });
 
-  test('a position after the last applied entry is from the future, or of another history', () => {
+  test('a position after the last applied entry is from the future or from another history', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', '1'));
     d.kv.apply(2, 3, encodeEntry(d.nowMs, [cmd.set('b', '2')]), null);
@@ -175,10 +175,10 @@ describe('positions', () => {
     ).toEqual(['ahead', 'ahead']);
     expect(
       kinds([
-        { index: 3, term: 2, version: 3 }, // behind an entry of term 3 there is none of term 2
+        { index: 3, term: 2, version: 3 }, // a term 2 entry can't follow a term 3 entry
         { index: 3, term: 3, version: 1 }, // versions don't go back
-        { index: 2, term: 2, version: 2 }, // of an entry that was lost
-        { index: 1, term: 1, version: 2 }, // event 2 is of entry 2
+        { index: 2, term: 2, version: 2 }, // belongs to a lost entry
+        { index: 1, term: 1, version: 2 }, // event 2 belongs to entry 2
         { index: 2, term: 3, version: 1 }, // entry 2 begins with event 2
         { index: 2, term: 3, version: 3 },
         { index: 0, term: 0, version: 1 },
@@ -198,7 +198,7 @@ describe('positions', () => {
     const before = d.kv.feed.newest;
     d.apply();
     d.kv.apply(3, 1, new Uint8Array(0), null);
-    d.kv.feed.advance(4, 2); // a change of members
+    d.kv.feed.advance(4, 2); // a membership change
     expect(read(d.kv, before).answer).toEqual({ kind: 'end', next: { index: 4, term: 2, version: 1 } });
     d.kv.apply(5, 2, encodeEntry(d.nowMs, [cmd.set('b', '2')]), null);
     for (const [index, term] of [
@@ -255,7 +255,7 @@ describe('the window', () => {
     expect(toldSince(d.kv, { index: 1, term: 1, version: 14 })).toEqual(['15 set k14']);
   });
 
-  test('never exceeds its limit of bytes, whatever the keys', () => {
+  test('never exceeds its byte limit, whatever the keys', () => {
     const d = new KvDriver({ feed: { bytesMax: 8192, eventsMax: 1000 } });
     for (let round = 0; round < 400; round++) {
       const key = `${round}`.padStart((round * 37) % 700, 'k');
@@ -264,7 +264,7 @@ describe('the window', () => {
       const before = { index: round, term: Math.min(round, 1), version: round };
       expect(feed.memoryBytes).toBeLessThanOrEqual(8192);
       expect(feed.eventCount).toBeGreaterThan(0);
-      // The newest is whole: bytes of keys that go round the ring's end, too.
+      // The newest event is intact, even if its key wraps around the end of the ring.
       expect(toldSince(d.kv, before)).toEqual([`${round + 1} set ${key}`]);
       expect(toldSince(d.kv, feed.oldest)).toHaveLength(feed.eventCount);
     }

@@ -1,4 +1,4 @@
-/** Commands for rules by key prefix, and a shard that proposes for them what its leader would. */
+/** Commands for key prefix rules, and a shard that proposes the same commands as its leader would. */
 import { ByteWriter, encodeUtf8, must } from '../../../../src/base/index.js';
 import {
   beginCommand,

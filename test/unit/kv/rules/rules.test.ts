@@ -1,4 +1,4 @@
-/** Rules by key prefix in one shard's state machine: limits, times to live and eviction. */
+/** Key prefix rules in one shard's state machine: limits, TTLs and eviction. */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../../../src/base/index.js';
 import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
@@ -55,13 +55,13 @@ describe('a full prefix', () => {
       'a transaction': cmd.transaction([cmd.set('b:1', ''), cmd.incrby('a:2', 1n)]),
       'a transaction that copies': cmd.transaction([cmd.set('b:1', ''), call('copy', 'b:0', 'a:2')]),
     }),
-  )('refuses %s, and changes nothing', (_, command) => {
+  )('rejects %s, and changes nothing', (_, command) => {
     const shard = full();
     const hash = shard.kv.stateHash();
     expect([shard.run(command), shard.kv.stateHash()]).toEqual(['-prefixFull', hash]);
   });
 
-  it('refuses all of several writes when only one of two keys with the same hash fits', () => {
+  it('rejects all of several writes when only one of two keys with the same hash fits', () => {
     const shard = new RuleDriver({ 'a:': { bytesMax: 150 } });
     const names = keysWithSameHash('a:', shard.kv.hashSeed);
     const mset = call('mset', ...names.flatMap((key) => [key, '1'.repeat(84 - key.length)]));
@@ -69,7 +69,7 @@ describe('a full prefix', () => {
       expect([shard.run(command), existing(shard, names)]).toEqual(['-prefixFull', 0]);
   });
 
-  it('takes writes that need no more memory, and those of other prefixes', () => {
+  it('accepts writes that need no more memory, and writes to other prefixes', () => {
     const commands = [set100('a:0'), call('renamenx', 'a:1', 'a:2'), set100('a'), set100('b:1')];
     expect(full().apply(...commands)).toEqual(['OK', 1n, 'OK', 'OK']);
     expect(full().run(cmd.transaction(commands))).toEqual(['OK', 1n, 'OK', 'OK']);
@@ -83,7 +83,7 @@ describe('a full prefix', () => {
     expect([shard.usedBytes('a:'), shard.kv.stateHash()]).toEqual([200, hash]);
   });
 
-  it('refuses a late copy of a refused write in a session, also when there is memory by then', () => {
+  it('rejects a late copy of a rejected write in a session, even if memory is free by then', () => {
     const write = cmd.inSession(set100('a:2'), { sequence: 1 });
     expect(full().apply(write, cmd.flushAll(), write)).toEqual(['-prefixFull', 'OK', '-prefixFull']);
   });
@@ -130,7 +130,7 @@ describe('eviction', () => {
     },
   );
 
-  it('volatile takes only keys with an expiry; without any, writes end at the overdraft', () => {
+  it('volatile evicts only keys with an expiry; without any, writes stop at the overdraft', () => {
     const shard = new RuleDriver({ a: { bytesMax: 500, eviction: 'volatile' } });
     expect(fill(shard, keys('a', 11))).toEqual([...Array<string>(10).fill('OK'), '-prefixFull']);
     shard.settle();
@@ -142,7 +142,7 @@ describe('eviction', () => {
   it.each([
     ['none', 20],
     ['lru', 0],
-  ] as const)('a full shard with the policy %s evicts only what the rules let go', (policy, othersLeft) => {
+  ] as const)('a full shard with the policy %s evicts only what the rules allow', (policy, othersLeft) => {
     const shard = new RuleDriver({ lock: { eviction: 'never' }, page: { eviction: 'lfu' } });
     shard.kv.setEviction(policy, 1);
     shard.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 100, itemsMax: 0 })));

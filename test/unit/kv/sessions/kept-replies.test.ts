@@ -1,4 +1,4 @@
-/** Sessions keep whole replies in a bounded room, which can't stay full (docs/decisions/0106-kept-replies.md). */
+/** Sessions keep whole replies in a bounded store, which can't stay full (docs/decisions/0106-kept-replies.md). */
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../../../src/base/index.js';
 import { encodeSettle } from '../../../../src/kv/index.js';
@@ -60,7 +60,7 @@ function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
   return d;
 }
 
-test('E206 while the room is full, what takes something is refused and takes nothing, until replies are released', () => {
+test('E206 while the store is full, pops are rejected and remove nothing, until replies are released', () => {
   const d = filled();
   for (const command of [cmd.getDel('k'), cmd.transaction([cmd.getDel('k')]), evalCommand('return 1', ['k'])])
     expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
@@ -74,7 +74,7 @@ test('E206 while the room is full, what takes something is refused and takes not
   expect(d.run(ofNode(cmd.getDel('k'), 5))).toBe(`$${TEXT}`);
 });
 
-test('E206 a silent session that fills the room stops no other, and loses its replies after a minute', () => {
+test('E206 a silent session that fills the store blocks no other session, and loses its replies after a minute', () => {
   const d = filled((2 * LONG_REPLY_BYTES_MAX) / MIB);
   const ofClient = cmd.inSession(cmd.getDel('none'), { session: 79, sequence: 1 });
   expect(d.run(ofClient)).toBe('-repliesFull');
@@ -86,7 +86,7 @@ test('E206 a silent session that fills the room stops no other, and loses its re
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E206 no number of clients takes the room for the sessions of nodes', () => {
+test('E206 clients cannot use up the space reserved for node sessions', () => {
   const d = new RuleDriver();
   const write = cmd.set('k', 'v');
   const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) =>
@@ -97,7 +97,7 @@ test('E206 no number of clients takes the room for the sessions of nodes', () =>
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('a node whose session is refused learns a time of grant that the shard accepts', () => {
+test('a node whose session is rejected learns a grant time that the shard accepts', () => {
   const d = new RuleDriver();
   d.nowMs = 9_000_000_000;
   const grantedMs = new ByteReader(resultOf(d, ofNode(cmd.set('k', 'v'), 1)), 2).u64();

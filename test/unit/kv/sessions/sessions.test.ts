@@ -1,4 +1,4 @@
-/** Goal: a write that is retried in its session gets its reply and changes nothing; sessions take bounded memory. */
+/** A write that is retried in its session gets its original reply and changes nothing. Sessions use bounded memory. */
 import { describe, expect, it } from 'vitest';
 import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
 import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/kv/encoding/command-encoding.js';
@@ -50,7 +50,7 @@ describe('a retried write', () => {
     expect(d.run(versioned)).toEqual([3n, 1n]);
   });
 
-  it.each([26, 27, 1000])('gets a value of %i bytes that it took', (length) => {
+  it.each([26, 27, 1000])('gets the %i-byte value that it removed', (length) => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'.repeat(length)));
     const getDel = cmd.inSession(cmd.getDel('k'), { sequence: 1 });
@@ -82,7 +82,7 @@ describe('sequences', () => {
     expect(value(d)).toBe(`$${SESSION_WINDOW}`);
   });
 
-  it('E109: a full window refuses new writes, accepts retries, and moves on as replies are acknowledged', () => {
+  it('E109: a full window rejects new writes, accepts retries, and moves on as replies are acknowledged', () => {
     const d = new KvDriver();
     for (let sequence = 1; sequence <= SESSION_WINDOW; sequence++) d.run(incr(sequence));
     const before = d.kv.stateHash();
@@ -92,7 +92,7 @@ describe('sequences', () => {
     expect(d.run(incr(SESSION_WINDOW + 1, 2))).toBe(BigInt(SESSION_WINDOW + 1));
   });
 
-  it('below the lowest unanswered one are not applied any more, not even for the first time', () => {
+  it('below the lowest unanswered one are no longer applied, not even for the first time', () => {
     const d = new KvDriver();
     d.run(incr(1));
     d.run(incr(5, 4));
@@ -125,7 +125,7 @@ describe('sequences', () => {
 });
 
 describe('a session', () => {
-  it('E109: that expired between attempt and retry refuses the retry', () => {
+  it('E109: rejects the retry if it expired after the first attempt', () => {
     const d = new KvDriver();
     expect(d.run(incr(1))).toBe(1n);
     d.nowMs = 1_599_999;
@@ -171,7 +171,7 @@ describe('a session', () => {
     expect(figures(d).sessions).toBe(0);
   });
 
-  it('is refused to a second client that drew the same number', () => {
+  it('is denied to a second client that picked the same number', () => {
     const d = new KvDriver();
     d.run(incr(1));
     const twin = cmd.inSession(cmd.incrby('n', 1n), { sequence: 1, grantedMs: 1_000_001 });
@@ -181,7 +181,7 @@ describe('a session', () => {
 });
 
 describe('limits of a shard', () => {
-  it('E109: at the limit a new session is refused and the others stay, until some of them have expired', () => {
+  it('E109: at the limit a new session is rejected and the others stay, until some of them have expired', () => {
     const d = new KvDriver();
     const open = (session: number, grantedMs = 1_000_000): Uint8Array =>
       cmd.inSession(cmd.set('k', 'v'), { session, sequence: 1, grantedMs });
@@ -236,7 +236,7 @@ describe('a snapshot', () => {
     expect(restored.stateHash()).toBe(d.kv.stateHash());
   });
 
-  it('has the sessions as they were when it began, while they continue to change', () => {
+  it('has the sessions as they were when it started, although they keep changing', () => {
     const d = busy();
     const hash = d.kv.stateHash();
     const source = d.kv.snapshot();
@@ -248,7 +248,7 @@ describe('a snapshot', () => {
     expect(loadedFrom(chunks).stateHash()).toBe(hash);
   });
 
-  it('with a missing, repeated or changed session is refused', () => {
+  it('with a missing, repeated or changed session is rejected', () => {
     const chunks = chunksOf(busy().kv);
     const at = chunks.findIndex((chunk) => chunk[0] === 3);
     expect(at).toBe(1);
@@ -292,7 +292,7 @@ describe('the slots for replies', () => {
   });
 });
 
-it('a session that has just written is refused after a recovery', () => {
+it('a session that has just written is rejected after a recovery', () => {
   const [sessions, w] = [new Sessions(), new ByteWriter()];
   const admit = (sequence: number): boolean => {
     putSessionFields(w, 0, { session: 7, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestUnanswered: 1 });

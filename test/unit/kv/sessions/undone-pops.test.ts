@@ -79,7 +79,7 @@ test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, s
   expect(contents()).toEqual(before);
 });
 
-test('E204 neither a full prefix, a full shard nor the work budget keeps elements from being put back', () => {
+test('E204 elements are put back despite a full prefix, a full shard or the work budget', () => {
   const d = new RuleDriver(REDELIVERS, {
     sliceSteps: 1e9,
     limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 },
@@ -104,7 +104,7 @@ test('E204 a newer score, and a key of another type, are left alone', () => {
   expect([d.read(request('zcount q 5 5')), d.read(cmd.get('q2'))]).toEqual([1n, '$text']);
 });
 
-test('E205 unsettled pops return in order, once, also after a checkpoint, and the node then finds them not applied', () => {
+test('E205 unsettled pops return in order, once, even after a checkpoint, and the node then finds them not applied', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
@@ -122,7 +122,7 @@ test('E205 unsettled pops return in order, once, also after a checkpoint, and th
   expect(d.read(request(LIST[1]))).toEqual(['$a', '$c', '$d']);
 });
 
-test('E205 a node that was heard meanwhile keeps its pops, and they outlive its session', () => {
+test('E205 a node that was active meanwhile keeps its pops, and they outlive its session', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   resultOf(d, ofNode(request('lpop q'), 1));
@@ -154,7 +154,7 @@ test('E205 only a plain pop of a node that took something from a key with the ru
 });
 
 test.each(['sealed', 'handed over'])(
-  'a shard leaves a key alone that is %s, and keeps its unsettled pops',
+  'a shard does not touch a key that is %s, and keeps its unsettled pops',
   (how) => {
     const d = new RuleDriver(REDELIVERS);
     d.apply(request(LIST[0]), request('rpush stays a b'));

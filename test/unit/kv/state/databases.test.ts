@@ -1,4 +1,4 @@
-/** Goal: a shard's databases share nothing but its log, its memory and its versions. */
+/** A shard's databases share only its log, memory and versions. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
@@ -19,7 +19,7 @@ function filled(): KvDriver {
 }
 
 describe('the same key in several databases', () => {
-  test('has a value, an expiry and a version of its own in each', () => {
+  test('has its own value, expiry and version in each', () => {
     const d = new KvDriver();
     runIn(d, 0, cmd.set('k', 'zero'));
     runIn(d, 3, cmd.set('k', 'three', { px: 50 }));
@@ -49,7 +49,7 @@ test('DBSIZE, SCAN and RANDOMKEY see one database', () => {
   expect([d.kv.itemCount, d.kv.charge > d.kv.bytes]).toEqual([316, true]);
 });
 
-test('the figures of each database are those of its items', () => {
+test("each database's statistics reflect its own items", () => {
   const d = filled();
   runIn(d, 2, cmd.set('passing', 'x', { px: 5 }));
   runIn(d, 2, cmd.many('del', ['passing']));
@@ -70,7 +70,7 @@ test('FLUSHDB empties one database, and FLUSHALL all of them', () => {
   expect(d.kv.itemCount).toBe(0);
 });
 
-test('two databases can be exchanged, also with an empty one and with itself', () => {
+test('a database can be swapped with another, with an empty one, and with itself', () => {
   const d = filled();
   const sizes = (): Shown[] => [0, 1, 2, 15].map((n) => runIn(d, n, cmd.dbsize()));
   expect(d.run(cmd.swapDatabases(0, 15))).toBe('OK');
@@ -112,8 +112,8 @@ test('the evictor chooses items of every database', () => {
   );
 });
 
-describe('the hash of the state', () => {
-  test('is another one for the same item in another database', () => {
+describe('the state hash', () => {
+  test('differs for the same item in another database', () => {
     const hashes = [0, 1, 2].map((n) => {
       const d = new KvDriver();
       runIn(d, n, cmd.set('k', 'v'));
@@ -122,7 +122,7 @@ describe('the hash of the state', () => {
     expect(new Set(hashes).size).toBe(3);
   });
 
-  test('doesn’t tell whether an empty database was ever used', () => {
+  test("doesn't depend on whether an empty database was ever used", () => {
     const [used, fresh] = [new KvDriver(), new KvDriver()];
     runIn(used, 1, cmd.get('k'));
     fresh.run(cmd.get('k'));
@@ -153,7 +153,7 @@ describe('a snapshot', () => {
     expect([kv.stateHash(), kv.itemCount]).toEqual([hash, 316]);
   });
 
-  test('that lacks a chunk, or has one in another database, is refused', () => {
+  test('that lacks a chunk, or has one in another database, is rejected', () => {
     const chunks = chunksOf(filled().kv, 500);
     expect(() => loadedFrom(chunks)).not.toThrow();
     for (let i = 1; i < chunks.length; i++) {
@@ -180,7 +180,7 @@ test('the items of all databases are hashed again, to find bit rot', () => {
   expect([rehash.isRotten, rehash.items]).toEqual([false, 316]);
 });
 
-test('a look at an empty database takes no memory', () => {
+test('reading an empty database takes no memory', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', 'v'));
   const before = d.kv.memoryBytes;
@@ -189,7 +189,7 @@ test('a look at an empty database takes no memory', () => {
   expect(d.kv.memoryBytes).toBe(before);
 });
 
-test('a database that was emptied gives its memory back while the shard is idle, and can be used again', () => {
+test('an emptied database frees its memory while the shard is idle, and can be used again', () => {
   // Database 0 stays empty. What an item there would take depends on who used its shared memory before.
   const d = new KvDriver();
   while (d.kv.maintain(100));
@@ -204,7 +204,7 @@ test('a database that was emptied gives its memory back while the shard is idle,
   }
 });
 
-test('work on idle databases comes to an end, however much memory the tables of the node share', () => {
+test("work on idle databases finishes, however much memory the node's tables share", () => {
   const others = new KvDriver({ valueBytesMax: 64 * 1024 });
   const value = 'v'.repeat(7000);
   for (let i = 0; i < 15_000; i += 100)

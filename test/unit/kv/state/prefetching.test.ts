@@ -17,7 +17,7 @@ function createShard(): Kv {
   return createKv({ hashSeed: 7, firstSlot: 0, lastSlot: 16383, valueBytesMax: 1 << 20 });
 }
 
-/** A call on few keys, some of them too long to prefetch. One in ten is cut off. */
+/** A call on a few keys, some too long to prefetch. One call in ten is truncated. */
 function randomCall(prng: Prng, names: readonly string[]): Uint8Array {
   const w = new ByteWriter();
   const command = commandNamed(prng.pick(names));

@@ -13,7 +13,7 @@ function setMode(version: number, isOn: boolean, writer = 0): Uint8Array {
 const asWriter = (writer: number, value: string): Uint8Array =>
   cmd.transaction([cmd.set('a', value)], [['', writer, 255]]);
 
-it('a read-only shard refuses each write of a client, and serves reads and expiry', () => {
+it('a read-only shard rejects every client write, but still serves reads and expires keys', () => {
   const shard = new KvDriver();
   shard.apply(cmd.set('a', '1'), cmd.set('b', '1', { px: 10 }), setMode(5, true));
   const writes = [cmd.versioned(cmd.set('a', '2')), cmd.flushAll(), cmd.transaction([cmd.set('a', '2')])];
@@ -22,7 +22,7 @@ it('a read-only shard refuses each write of a client, and serves reads and expir
   expect(shard.reap()).toBe(1n);
 });
 
-it('only the present writer writes, and a mode of an older map changes nothing', () => {
+it('only the current writer may write, and a mode from an older map changes nothing', () => {
   const shard = new KvDriver();
   expect(shard.run(asWriter(7, 'early'))).toBe(null);
   shard.run(setMode(5, true, 7));
@@ -36,7 +36,7 @@ it('only the present writer writes, and a mode of an older map changes nothing',
   expect(shard.run(asWriter(0, 'nobody'))).toBe('-malformed');
 });
 
-it('a write that is sent again after the switch gets the result that it had', () => {
+it('a write that is retried after the switch gets its original result', () => {
   const shard = new KvDriver();
   const write = cmd.inSession(cmd.incrby('n', 1n), { sequence: 1 });
   expect(shard.apply(write, setMode(5, true), write)).toEqual([1n, 5n, 1n]);

@@ -41,7 +41,7 @@ test('the loaded state equals the written one, including versions, time, seed an
   );
 });
 
-test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items is one that goes on', (count) => {
+test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items remains usable', (count) => {
   const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
   const put = (i: number): void => {
     const key = Buffer.from(`key-${i}`);
@@ -60,7 +60,8 @@ test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items is one tha
   const { table } = loaded as unknown as ShardState;
   assert(table instanceof CompactTable);
   table.check();
-  // How much of an open segment is resident depends on who had that memory before: segments are counted, the rest is weighed.
+  // How much of an open segment is resident depends on that memory's previous user. So segments are counted, and the
+  // rest is measured in bytes.
   const original = state.table;
   assert(original instanceof CompactTable);
   expect(table['store'].segmentCount).toBeLessThanOrEqual(original['store'].segmentCount);
@@ -95,7 +96,7 @@ test('the snapshot of an empty state can be loaded', () => {
   expect(loadedFrom(chunks).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E116: items that are overwritten, deleted or flushed while a snapshot is read are in it as they were', () => {
+test('E116: a snapshot keeps the old state of items that are overwritten, deleted or flushed while it is read', () => {
   const d = filled(2000);
   const hash = d.kv.stateHash();
   const source = d.kv.snapshot();
@@ -137,7 +138,7 @@ test('chunks end near the requested size, and one large item makes one chunk', (
   expect(sizes.length).toBeGreaterThan(10);
 });
 
-test('a lost, repeated, cut or changed chunk is refused, and the state stays as it was', () => {
+test('a missing, repeated, truncated or changed chunk is rejected, and the state is unchanged', () => {
   const chunks = chunksOf(filled(200).kv, 2000);
   const target = new KvDriver();
   target.run(cmd.set('mine', 'stays'));
@@ -206,7 +207,7 @@ test('closing a state machine ends its snapshots, which then report that they ar
   source.next(1000);
   source.next(1000);
   const rehash = d.kv.rehash();
-  // A snapshot is loaded meanwhile: what was read of the state before it goes on.
+  // Loading a snapshot meanwhile doesn't interrupt readers of the earlier state.
   const other = filled(10);
   const loader = d.kv.loader();
   for (const chunk of chunksOf(other.kv)) loader.push(chunk);
@@ -215,7 +216,7 @@ test('closing a state machine ends its snapshots, which then report that they ar
   expect(source.next(1000)?.length).toBeGreaterThan(1000);
   d.kv.close();
   expect(() => source.next(1000)).toThrow('closed');
-  // A check of the state ends early, instead of reporting damage.
+  // A state check ends early instead of reporting corruption.
   for (let i = 0; i < 100; i++) expect(rehash.step()).toBe(true);
 });
 

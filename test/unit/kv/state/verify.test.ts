@@ -21,7 +21,7 @@ test('a mark returns its log index and changes neither items nor versions', () =
   expect(d.run(Uint8Array.from([...cmd.mark(), 0]))).toBe('-malformed');
 });
 
-test('a mark is refused as a read, which would have no index in the log', () => {
+test('a mark is rejected as a read, which would have no index in the log', () => {
   const d = new KvDriver();
   expect(d.read(cmd.mark())).toBe('-malformed');
 });
@@ -48,7 +48,7 @@ test('the hash after each of the last 1,000 entries is stored, whatever was in t
   expect(r.remaining).toBe(0);
 });
 
-test('an index that was never applied here (a change of members) has no stored hash', () => {
+test('an index that was never applied here (a membership change) has no stored hash', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', 'v'));
   applyTo(d.kv, new Uint8Array(0), 3);
@@ -73,7 +73,7 @@ test('loading a snapshot drops the stored hashes together with their state', () 
   expect(other.kv.hashAt(9)).toBe(d.kv.stateHash());
 });
 
-/** Values of all sizes around the borders of words and steps. */
+/** Values of all sizes around word and step boundaries. */
 function filled(): KvDriver {
   const d = new KvDriver({ valueBytesMax: 1 << 20 });
   const sizes = [0, 1, 2, 3, 4, 5, 255, 256, 257, 65_535, 65_536, 65_537, 65_540, 131_073, 300_001];
@@ -85,7 +85,7 @@ function filled(): KvDriver {
   return d;
 }
 
-test('the hash of undamaged memory equals the stored sum, and is computed in steps of bounded work', () => {
+test('the hash of intact memory equals the stored sum, and is computed in bounded steps', () => {
   const d = filled();
   const { isRotten, items, steps } = finished(d.kv.rehash());
   expect([isRotten, items]).toEqual([false, 3015]);
@@ -108,7 +108,7 @@ test('writes, deletes, reaps and flushes between the steps make no difference', 
   expect(finished(d.kv.rehash()).isRotten).toBe(false);
 });
 
-test('a check that is dropped releases its items, and has nothing to do any more', () => {
+test('a dropped check releases its items and has no work left', () => {
   const rehash = filled().kv.rehash();
   expect(rehash.step()).toBe(true);
   rehash.drop();

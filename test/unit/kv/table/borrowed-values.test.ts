@@ -13,7 +13,7 @@ function finishApply({ kv }: KvDriver): number {
   return steps;
 }
 
-/** The hash of a machine that has got the state as a snapshot, and so has hashed each item in one go. */
+/** The hash of a state machine that loaded the state from a snapshot, and so hashed each item in one pass. */
 const hashOfCopy = ({ kv }: KvDriver): string => loadedFrom(chunksOf(kv), LIMITS).stateHash();
 
 test.each([0, 1, 2, 3])('E114 a value of 8 MiB and %i bytes is applied in steps of 256 KiB', (extra) => {
@@ -43,7 +43,7 @@ test('a state that is discarded in between gets no hash for that entry', () => {
   expect(d.kv.hashAt(1)).toBeNull();
 });
 
-test('commands that meet a borrowed value do what they do to a copied one, and change no entry', () => {
+test('commands treat a borrowed value like a copied one, and modify no entry', () => {
   const prng = new Prng(28);
   // The second machine gets each command as an entry of its own, and has copied everything before the next.
   const [together, alone] = [new KvDriver(LIMITS), new KvDriver(LIMITS)];

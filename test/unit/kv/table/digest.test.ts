@@ -9,7 +9,7 @@ function digestOf(bytes: Uint8Array, start = 0, end = bytes.length): string {
   return `${digest.a} ${digest.b}`;
 }
 
-test('every length, and every single changed byte, gives another digest, in both lanes', () => {
+test('every length and every single-byte change gives a different digest, in both lanes', () => {
   const bytes = Uint8Array.from({ length: 300 }, (_, i) => i * 7);
   const seen = new Set<string>();
   for (let length = 0; length <= 300; length++) seen.add(digestOf(bytes, 0, length));
@@ -70,7 +70,7 @@ test('a value that is hashed block by block has the same digest', () => {
   }
 });
 
-test('any one or two bits of a striped value give another digest', () => {
+test('flipping any one or two bits of a striped value changes the digest', () => {
   const bytes = new Uint8Array(64);
   const flip = (bit: number): void => void (bytes[bit >> 3]! ^= 1 << (bit & 7));
   const zeros = digestOf(bytes);

@@ -44,7 +44,7 @@ test('E116 a frozen view shows the items as they were, through overwrites, remov
       remove(state, key);
       items.delete(key);
     } else {
-      // Some are as long as what they take the place of.
+      // Some values have the same length as those that they replace.
       const value = 'v'.repeat(prng.chance(0.5) ? 100 : prng.below(300)) + String(step).padStart(5);
       const expiryMs = prng.chance(0.3) ? 1000 + step : 0;
       put(state, key, value, expiryMs);
@@ -57,7 +57,7 @@ test('E116 a frozen view shows the items as they were, through overwrites, remov
     if (step % 700 === 699) {
       views.push({ frozen: state.table.freeze(), expected: [...items.values()].sort(), seen: [] });
     }
-    // Each view is read a little at a time while the table goes on.
+    // Each view is read a little at a time while the table keeps changing.
     for (const { frozen, seen } of views) take(frozen, prng.below(2), seen);
   }
   expect(views.length).toBeGreaterThan(6);
@@ -68,7 +68,7 @@ test('E116 a frozen view shows the items as they were, through overwrites, remov
 });
 
 test.each([100, 20_000])(
-  'a view tells how much of what it holds was overwritten since (values of %i bytes)',
+  'a view reports how much of its content has since been overwritten (values of %i bytes)',
   (bytes) => {
     const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
     const count = 2_000_000 / bytes;

@@ -1,4 +1,6 @@
-/** The tree against plain arrays: its records, its figures, its clones, and that it frees what it allocates. */
+/**
+ * Compares the tree with plain arrays: its records, statistics and clones. Also checks that it frees what it allocates.
+ */
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../../src/base/index.js';

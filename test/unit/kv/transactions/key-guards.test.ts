@@ -1,4 +1,4 @@
-/** What a part of a transaction across shards records of its keys. */
+/** What a part of a cross-shard transaction records about its keys. */
 import { expect, test } from 'vitest';
 import { decodeUtf8, encodeUtf8 } from '../../../../src/base/index.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';

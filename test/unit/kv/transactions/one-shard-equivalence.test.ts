@@ -210,7 +210,7 @@ test('XREADGROUP reads streams that are too large to be copied between shards', 
   for (const shard of shards) shard.close();
 });
 
-test('a request that copies values between shards is refused if it has too many keys', () => {
+test('a request that copies values between shards is rejected if it has too many keys', () => {
   const ranges = slotRanges(2).map((range, i) => ({ shard: i + 1, ...range }));
   const across = new DirectTransactions(ranges, () => expect.unreachable());
   const keys = Array.from({ length: 32 * 1024 + 1 }, (_, i) => `k${i}`);

@@ -78,7 +78,7 @@ test('a part that fails takes no lock and has no effect', () => {
   ]).toEqual([null, false, 0]);
 });
 
-test('the second run has the time and the random numbers of the first, and no limit refuses it', () => {
+test("the second run uses the first run's time and random numbers, and is exempt from limits", () => {
   const shard = newShard();
   const members = Array.from({ length: 50 }, (_, i) => `m${i}`);
   shard.apply(call('sadd', 'set', ...members), call('set', 'short', 'v', 'px', 100));
@@ -160,7 +160,7 @@ test('a script with guests may use only its declared keys', () => {
   expect(shard.read(call('dbsize'))).toBe(0n);
 });
 
-test('damaged steps neither throw nor make replicas differ', () => {
+test('corrupt steps neither throw nor make replicas diverge', () => {
   const prng = new Prng(1);
   const moved = step.withGuests({ guest: 'value' }, ['list'], call('rename', 'list', 'guest'));
   const samples = [

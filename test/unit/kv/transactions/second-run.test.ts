@@ -14,7 +14,7 @@ import { call, cmd } from '../kv-driver.js';
 import { encoded, RuleDriver, setRules } from '../rules/rule-driver.js';
 import { step } from './part-requests.js';
 
-test('a part of the excepted writer is applied although the cluster has become writable', () => {
+test('a part from the exempt writer is applied although the cluster has become writable', () => {
   const shard = new RuleDriver();
   shard.run(encoded((w) => encodeSetReadOnly(w, { version: 1, isOn: true, writer: 5 })));
   const part = [cmd.transaction([cmd.set('a', '1')], [['', 5, WRITER_DATABASE]])];

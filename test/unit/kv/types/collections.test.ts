@@ -95,7 +95,7 @@ test('a collection becomes large beyond 128 elements or 4 KiB, and stays so', ()
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$hashtable', '$hashtable']);
 });
 
-test('E186 a scan returns every lasting field, although the hash becomes a tree and the replica changes', () => {
+test('E186 a scan returns every persistent field, although the hash becomes a tree and the replica changes', () => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 100);
   const scan = (cursor: string): [string, string[]] =>
@@ -158,7 +158,7 @@ test('E189 a checkpoint has the state of its index despite pushes, trims and del
   expect(liveBlocks()).toBe(blocks);
 });
 
-test('a checkpoint that ends inside a collection is refused, and leaks no page', () => {
+test('a checkpoint that ends inside a collection is rejected, and leaks no page', () => {
   const d = new TypesDriver();
   d.fill('zset', 'k', 2000);
   const blocks = liveBlocks();
@@ -283,7 +283,7 @@ test('small writes that turn packed collections into trees stay near the budget'
   d.kv.close();
 });
 
-test('E193 a full shard refuses pushes, and workers can still drain its queue', () => {
+test('E193 a full shard rejects pushes, and workers can still drain its queue', () => {
   const d = new TypesDriver();
   const job = 'j'.repeat(100_000);
   for (let i = 0; i < 30; i++) d.do('rpush wait', [job]);
@@ -304,7 +304,7 @@ test('E193 a full shard refuses pushes, and workers can still drain its queue', 
   expect([d.do('rpoplpush wait active'), d.do('rpop wait')]).toEqual(['-outOfMemory', `$${job}`]);
 });
 
-test('E193 a full prefix refuses pushes without changing the list, and lets elements move', () => {
+test('E193 a full prefix rejects pushes without changing the list, and lets elements move', () => {
   const d = new TypesDriver({ 'q:': { bytesMax: 20_000, eviction: 'never' } });
   let length = 0n;
   for (
@@ -373,7 +373,7 @@ test('E197 a packed hash can be on disk, and is in memory once it outgrows its f
   checkRuleUsage(d.kv);
 });
 
-test('trees are refused when memory is full, although the shard has a cold tier', () => {
+test('trees are rejected when memory is full, although the shard has a cold tier', () => {
   const d = new TypesDriver({ '': { diskBytesMax: 10_000_000 } });
   d.setBudget(50_000);
   const results = range(30, (i) => d.do(`rpush k${i}`, ['v'.repeat(5000)]));
@@ -391,7 +391,7 @@ test('E198 to a script, a command that is newer than the cluster version is the 
   expect(String(results[0]?.[0])).toContain("'lpush' is known to Redis but not served");
 });
 
-test('the bytes of collections are those of test/golden/kv-types-v1.json', () => {
+test('the bytes of collections match test/golden/kv-types-v1.json', () => {
   const d = new TypesDriver();
   d.apply(
     command('rpush list a b'),

@@ -1,4 +1,4 @@
-/** DUMP and RESTORE of collections, and the commands with which copies move them in pieces. */
+/** DUMP and RESTORE of collections, and the commands that copy collections in pieces. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { PieceWriter, type CollectionType } from '../../../../src/base/index.js';
 import { RdbReader, writeCrc64 } from '../../../../src/base/rdb/index.js';
@@ -26,7 +26,7 @@ afterEach(() => {
 
 const bytesOf = (shown: Shown | undefined): Buffer => Buffer.from((shown as string).slice(1), 'latin1');
 
-/** Each element is words with blanks between them. */
+/** Each element is a space-separated list of words. */
 function pieceOf(type: CollectionType, ...elements: string[]): Uint8Array {
   const writer = new PieceWriter(type);
   for (const element of elements) writer.add(element.split(' ').map((word) => Buffer.from(word)));
@@ -59,7 +59,7 @@ function withFooter(body: Iterable<number>, version = 10): Buffer {
 
 describe('RESTORE', () => {
   test.each(['redis-6.2', 'redis-7.0', 'redis-8.8', 'valkey-9.1'])(
-    'of what %s dumped gives what the same commands make here, and so does an import',
+    'of a dump from %s matches running the same commands here, and so does an import',
     (server) => {
       const d = newDriver();
       for (const [name = '', ...words] of SAMPLE_COMMANDS)
@@ -85,7 +85,7 @@ describe('RESTORE', () => {
     },
   );
 
-  test('takes back what DUMP gives for large collections, with one event', () => {
+  test('restores a DUMP of a large collection, with one event', () => {
     const d = newDriver();
     for (const type of ['list', 'hash', 'set', 'zset'] as const) d.fill(type, type, 5000);
     d.apply(...range(4500, (i) => command(`xadd stream ${i + 1}-0 f${i % 3 === 0 ? i : ''} ${i}`)));
@@ -121,7 +121,7 @@ describe('RESTORE', () => {
       [22, 1, 5, 1, 97, 1, 98],
       '-ERR the payload cannot be restored: a hash with field expiries',
     ],
-  ])('refuses %s, and leaves the key as it was', (_, body, error) => {
+  ])('rejects %s, and leaves the key as it was', (_, body, error) => {
     const d = newDriver();
     d.do('rpush k old');
     expect([d.do('restore k 0', [withFooter(body), 'replace']), contentOf(d, 'k')]).toEqual([
@@ -178,7 +178,7 @@ describe('RESTORE', () => {
 describe('a collection that is written in pieces', () => {
   const many = range(200, (i) => `m${i}`);
 
-  test('E200 shows only when it is whole, and a repeated or invalid piece adds nothing', () => {
+  test('E200 is visible only once it is complete, and a repeated or invalid piece adds nothing', () => {
     const d = newDriver();
     d.do('set k old');
     const first = d.do('stage-piece s', [pieceOf('set', ...many), 0]) as bigint;
@@ -216,7 +216,7 @@ describe('a collection that is written in pieces', () => {
     'group g 0-0 0, consumer g c 0, consumer g c 0',
     'group g 0-0 0, pending g c 1-0 0 1',
     'group g 0-0 0, consumer g c 0, consumer g d 0, pending g c 1-0 0 1, pending g d 1-0 0 1',
-  ])('is no stream with: %s', (elements) => {
+  ])('is not a valid stream with: %s', (elements) => {
     const d = newDriver();
     expect(d.do('load-piece k', [pieceOf('stream', ...elements.split(', ')), 0, 0])).toContain(
       'invalid or repeated',

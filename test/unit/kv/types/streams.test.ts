@@ -1,4 +1,4 @@
-/** What recordings can't show of streams: time, sizes, limits and failures. */
+/** What recordings can't show about streams: time, sizes, limits and failures. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
@@ -163,7 +163,7 @@ describe('consumer groups', () => {
     expect(d.do('xgroup createconsumer s g', ['n'.repeat(70_000)])).toContain('is longer than');
   });
 
-  test('make an event for what Redis announces, and no version if nothing changes', () => {
+  test('emit the same events as Redis, and no new version if nothing changes', () => {
     const d = withStreams(['s'], 2);
     const { lastVersion } = d.kv;
     const lines = `xreadgroup group g a count 1 streams s >; xreadgroup group g a streams s >; xreadgroup group g b streams s >
@@ -195,7 +195,7 @@ describe('limits', () => {
     expect(liveBlocks()).toBe(blocks);
   });
 
-  test('the same holds inside a transaction, when the second stream is refused for memory', () => {
+  test('the same holds inside a transaction, when the second stream is rejected for memory', () => {
     const d = withStreams(['a', 'b'], 1);
     d.do('rpush filler', [new Uint8Array(DRAIN_OVERDRAFT_BYTES)]);
     // Each new consumer with this name takes 128 KB, and the overdraft has room for one.
@@ -206,7 +206,7 @@ describe('limits', () => {
     expect(d.do('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', '>'])).toHaveLength(2);
   });
 
-  test('a full prefix refuses entries, and its consumers can still read, claim, acknowledge and trim', () => {
+  test('a full prefix rejects entries, and its consumers can still read, claim, acknowledge and trim', () => {
     const d = withStreams(['q:s'], 200, new TypesDriver(), 'v'.repeat(100));
     d.setRules({ 'q:': { bytesMax: 10_000, eviction: 'never' } });
     d.settle();
@@ -218,14 +218,14 @@ describe('limits', () => {
     checkRuleUsage(d.kv);
   });
 
-  test('an entry that no reply could hold is refused', () => {
+  test('an entry that no reply could hold is rejected', () => {
     const d = new TypesDriver();
     const half = new Uint8Array(32 * 1024 * 1024);
     expect(d.do('xadd s * a', [half, 'b', half])).toBe('-ERR Elements are too large to be stored');
   });
 });
 
-test('the bytes of streams are those of test/golden/kv-streams-v1.json', () => {
+test('the bytes of streams match test/golden/kv-streams-v1.json', () => {
   const d = withStreams(['s'], 2);
   d.apply(command('xadd s * a b c d'), command(`xadd s ${U64_MAX}-300 e f`), command('xdel s 2'));
   d.apply(command('xreadgroup group g', ['c\0d', 'count', 2, 'streams', 's', '>']));

@@ -1,4 +1,4 @@
-/** The sampler of keys under a heavy load: how little it looks at, and how well it estimates. */
+/** The key sampler under heavy load: how few samples it takes, and how accurate its estimates are. */
 import { expect, it, vi } from 'vitest';
 import { decodeUtf8, encodeUtf8, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
 import { Item, KeySampler } from '../../../../src/kv/index.js';
@@ -20,7 +20,7 @@ it('finds a key with 2 % of the load among many, from a bounded number of sample
   const [rounds, perRound] = [120, 5000];
   for (let round = 0; round < rounds; round++) {
     sampler.advance(round * ROUND_MS, keys.length, 0);
-    // In a fixed pattern, which sampling at fixed gaps would see always or never.
+    // The key appears in a fixed pattern, which sampling at fixed intervals would hit always or never.
     for (let i = 0; i < perRound; i++)
       read(sampler, i % 50 === 0 ? hot : (keys[prng.below(keys.length)] as Uint8Array));
   }
@@ -33,7 +33,7 @@ it('finds a key with 2 % of the load among many, from a bounded number of sample
   expect(sampler.prefixes.all().length).toBeLessThanOrEqual(257);
 });
 
-it('keeps only the beginning of a long key, and forgets the future of a clock that was set back', () => {
+it('keeps only the start of a long key, and discards future data when the clock is set back', () => {
   const sampler = new KeySampler();
   sampler.advance(100_000, 0, 0);
   read(sampler, new Uint8Array(65_535));

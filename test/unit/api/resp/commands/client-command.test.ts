@@ -14,7 +14,7 @@ function connected(count = 1): { harness: RespHarness; clients: FakeStream[]; cl
 }
 
 describe('CLIENT LIST and INFO', () => {
-  it('have a line for each connection, in the form of Redis', () => {
+  it("have a line for each connection, in Redis' format", () => {
     const { harness, client } = connected(2);
     harness.ask(client, 'CLIENT SETNAME me\r\n');
     harness.time.mono += 3_000;
@@ -32,7 +32,7 @@ describe('CLIENT LIST and INFO', () => {
     expect(bulkText(harness.ask(client, 'CLIENT INFO\r\n'))).toMatch(/^id=1 .* cmd=client\|info .*\n$/);
   });
 
-  it('show the library that the client told of', () => {
+  it('show the library that the client reported', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'CLIENT SETINFO LIB-NAME ioredis\r\nCLIENT SETINFO lib-ver 5.1\r\n')).toBe(
       '+OK\r\n+OK\r\n',
@@ -53,7 +53,7 @@ describe('CLIENT LIST and INFO', () => {
     expect(harness.ask(client, 'CLIENT KILL TYPE pubsub\r\n')).toBe(':1\r\n');
   });
 
-  it('take filters', () => {
+  it('accept filters', () => {
     const { harness, client } = connected(3);
     const idsOf = (command: string): string[] =>
       [...harness.ask(client, `${command}\r\n`).matchAll(/id=(\d+) /g)].map((found) => found[1] as string);
@@ -67,7 +67,7 @@ describe('CLIENT LIST and INFO', () => {
 });
 
 describe('CLIENT KILL', () => {
-  it('disconnects the client with an address, also the caller, who gets the reply first', () => {
+  it('disconnects the client at an address, even the caller, which gets the reply first', () => {
     const { harness, clients, client } = connected(2);
     expect(harness.ask(client, 'CLIENT KILL 127.0.0.1:50001\r\n')).toBe('+OK\r\n');
     expect(clients[1]?.destroyed).toBe(true);
@@ -76,7 +76,7 @@ describe('CLIENT KILL', () => {
     expect(client.ended).toBe(true);
   });
 
-  it('disconnects those that all filters fit, and spares the caller unless told otherwise', () => {
+  it('disconnects clients that match all filters, and skips the caller by default', () => {
     const { harness, clients, client } = connected(4);
     const kill = (filters: string): string => harness.ask(client, `CLIENT KILL ${filters}\r\n`);
     expect(kill('ID 2 ADDR 127.0.0.1:50002')).toBe(':0\r\n');
@@ -97,7 +97,7 @@ describe('CLIENT KILL', () => {
     ['USER x', "-ERR No such user 'x'"],
     ['SKIPME x', '-ERR syntax error'],
     ['NOSUCH x', '-ERR syntax error'],
-  ])('%s is refused', (filters, error) => {
+  ])('%s is rejected', (filters, error) => {
     const { harness, client } = connected();
     expect(harness.ask(client, `CLIENT KILL ${filters}\r\n`)).toBe(`${error}\r\n`);
   });
@@ -114,7 +114,7 @@ describe('CLIENT PAUSE', () => {
     expect([client.text, other.text]).toEqual(['+OK\r\n+PONG\r\n+OK\r\n', '$1\r\nv\r\n+OK\r\n']);
   });
 
-  it('WRITE holds writes alone, and UNPAUSE ends it', () => {
+  it('WRITE holds only writes, and UNPAUSE ends it', () => {
     const { harness, clients, client } = connected(2);
     const other = clients[1] as FakeStream;
     harness.ask(client, 'SET k v\r\nCLIENT PAUSE 100000 WRITE\r\n');
@@ -123,7 +123,7 @@ describe('CLIENT PAUSE', () => {
     expect(other.text).toBe('$1\r\nv\r\n:1\r\n$1\r\n1\r\n');
   });
 
-  it('a shorter or milder pause changes nothing', () => {
+  it('a shorter or less restrictive pause changes nothing', () => {
     const { harness, clients, client } = connected(2);
     harness.ask(client, multibulk('CLIENT', 'PAUSE', '100', 'WRITE'));
     harness.ask(client, multibulk('CLIENT', 'PAUSE', '200', 'ALL'));
@@ -137,7 +137,7 @@ describe('CLIENT PAUSE', () => {
     expect(other.text).toBe('+PONG\r\n');
   });
 
-  it('says what is wrong with its arguments', () => {
+  it('reports invalid arguments', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'CLIENT PAUSE x\r\nCLIENT PAUSE -1\r\nCLIENT PAUSE 1 x\r\n')).toBe(
       '-ERR timeout is not an integer or out of range\r\n-ERR timeout is negative\r\n' +
@@ -147,7 +147,7 @@ describe('CLIENT PAUSE', () => {
 });
 
 describe('CLIENT REPLY', () => {
-  it('OFF takes replies away until ON, whatever they are', () => {
+  it('OFF suppresses all replies until ON', () => {
     const { harness, client } = connected();
     const commands =
       'CLIENT REPLY OFF\r\nSET k v\r\nMGET k x\r\nKEYS *\r\nPING\r\nNOSUCH\r\nGET k\r\nCLIENT REPLY ON\r\n';
@@ -155,7 +155,7 @@ describe('CLIENT REPLY', () => {
     expect(harness.ask(client, 'GET k\r\n')).toBe('$1\r\nv\r\n');
   });
 
-  it('OFF goes for transactions, and not for subscriptions and messages', () => {
+  it('OFF applies to transactions, but not to subscriptions and messages', () => {
     const { harness, clients, client } = connected(2);
     const transaction = 'MULTI\r\nSET k v\r\nINFO\r\nEXEC\r\n';
     expect(harness.ask(client, `CLIENT REPLY OFF\r\n${transaction}SUBSCRIBE c\r\n`)).toBe(
@@ -165,7 +165,7 @@ describe('CLIENT REPLY', () => {
     expect(client.text.endsWith('*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nx\r\n')).toBe(true);
   });
 
-  it('SKIP takes away one reply', () => {
+  it('SKIP suppresses one reply', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'CLIENT REPLY SKIP\r\nSET k v\r\nGET k\r\n')).toBe('$1\r\nv\r\n');
     expect(harness.ask(client, 'CLIENT REPLY SKIP\r\nCLIENT REPLY SKIP\r\nPING b\r\nPING c\r\n')).toBe(
@@ -176,7 +176,7 @@ describe('CLIENT REPLY', () => {
     ).toBe('+RESET\r\n+PONG\r\n');
   });
 
-  it('OFF also goes for values that are too large to be kept, and are read again in pages', () => {
+  it('OFF also applies to values that are too large to buffer and are reread in pages', () => {
     const harness = new RespHarness({ outputBytesMax: 64 * 1024 });
     const client = harness.connect();
     const value = 'v'.repeat(20_000);
@@ -187,14 +187,14 @@ describe('CLIENT REPLY', () => {
     expect(client.text.slice(before)).toBe('+OK\r\n');
   });
 
-  it('other words are refused', () => {
+  it('other words are rejected', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'CLIENT REPLY x\r\n')).toBe('-ERR syntax error\r\n');
   });
 });
 
 describe('CLIENT UNBLOCK, NO-EVICT and NO-TOUCH', () => {
-  it('are answered as by a Redis without blocked clients', () => {
+  it('reply as Redis does when no clients are blocked', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'CLIENT UNBLOCK 5\r\nCLIENT UNBLOCK 5 x\r\nCLIENT UNBLOCK x\r\n')).toBe(
       ':0\r\n-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR\r\n-ERR value is not an integer or out of range\r\n',

@@ -25,7 +25,7 @@ describe('CLIENT on a forward listener', () => {
     expect([1, 2, 3].map(connected().idAt)).toEqual([1, 10_000_000_001, 20_000_000_001]);
   });
 
-  it('lists the clients of all nodes, also with filters and in a transaction', () => {
+  it('lists the clients of all nodes, even with filters and in a transaction', () => {
     const { ask, idAt } = connected();
     expect(namesIn(ask(2, 'CLIENT LIST'))).toEqual(['c1', 'c2', 'c3']);
     expect(namesIn(ask(2, `CLIENT LIST ID ${idAt(3)} ${idAt(1)}`))).toEqual(['c1', 'c3']);
@@ -97,7 +97,7 @@ it('MONITOR shows the commands of all nodes, and on a moved listener those of on
   expect(w.buses.sent).toHaveLength(sentCount);
 });
 
-it('MONITOR is in the audit trail as soon as the other nodes know of it', () => {
+it('MONITOR is in the audit trail as soon as the other nodes are notified', () => {
   const { w, ask } = connected();
   expect(ask(1, 'MONITOR')).toBe('+OK\r\n');
   w.advance(1_000);
@@ -107,7 +107,7 @@ it('MONITOR is in the audit trail as soon as the other nodes know of it', () => 
 describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {
   const message = (keys: string): string => `*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n${keys}`;
 
-  /** The client of node 2 has read `a`, and redirects to that of node 3. */
+  /** Node 2's client has read `a`, and redirects to node 3's client. */
   function redirected() {
     const cluster = connected();
     const { ask, idAt, clients } = cluster;
@@ -132,7 +132,7 @@ describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {
     expect(ask(2, `CLIENT REPLY SKIP\r\nCLIENT TRACKING on REDIRECT ${idAt(3)}\r\nPING`)).toBe('+PONG\r\n');
   });
 
-  it('reports that the target has gone, and rejects it from then on', () => {
+  it('reports that the target has disconnected, and rejects it from then on', () => {
     const { w, ask, clients, id } = redirected();
     const news = newsOf(clients[1]);
     clients[2].closed();

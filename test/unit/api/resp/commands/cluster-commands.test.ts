@@ -60,7 +60,7 @@ describe('a moved listener', () => {
   it('forwards a slot that has just moved, since its new leader might send the client back', () => {
     const { directory } = harness;
     const [first, second, third] = directory.ranges as [SlotRange, SlotRange, SlotRange];
-    // Shard 4 is merged into shard 2, and shard 3 takes the place of that.
+    // Shard 4 is merged into shard 2, and shard 3 takes over shard 2's old range.
     directory.ranges = [first, { firstSlot: third.firstSlot, lastSlot: 16383 }, second, NO_SLOTS];
     directory.routingVersion++;
     expect(ask(moved, 'GET', keyOf(4))).toBe('$-1\r\n');
@@ -75,7 +75,7 @@ describe('a moved listener', () => {
     expect(ask(moved, 'CLUSTER', 'INFO')).toContain('cluster_slots_ok:16384');
   });
 
-  it('refuses keys of several slots, whether it leads them or not', () => {
+  it('rejects keys in several slots, whether or not it leads them', () => {
     const [a, b] = [keyOf(3, 'a'), keyOf(3, 'b')];
     expect(slot(a)).not.toBe(slot(b));
     for (const words of [
@@ -86,17 +86,17 @@ describe('a moved listener', () => {
     ]) {
       expect(ask(moved, ...words)).toMatch(CROSSSLOT);
     }
-    expect(ask(moved, 'MSET', a, b)).toBe('+OK\r\n'); // a value is no key
+    expect(ask(moved, 'MSET', a, b)).toBe('+OK\r\n'); // a value isn't a key
   });
 
-  it('takes a command whose shard has no known leader: it waits for one', () => {
+  it('accepts a command whose shard has no known leader, and waits for one', () => {
     const key = keyOf(2);
     harness.directory.leaders.delete(2);
     expect(ask(moved, 'SET', key, 'v')).toBe('+OK\r\n');
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('says that a slot is down when its leader has no such listener, and while there is no map', () => {
+  it('reports a slot as down when its leader has no such listener, or while there is no map', () => {
     const key = keyOf(2);
     harness.directory.setAddresses(2, { respMoved: '' });
     expect(ask(moved, 'GET', key)).toBe(SLOT_DOWN);
@@ -106,7 +106,7 @@ describe('a moved listener', () => {
     expect(ask(moved, 'GET', keyOf(3))).toBe(SLOT_DOWN);
   });
 
-  it('follows a leadership that moves', () => {
+  it('follows a leader change', () => {
     const key = keyOf(2);
     expect(ask(moved, 'SET', key, 'v')).toBe(`-MOVED ${slot(key)} 10.0.0.2:7479\r\n`);
     harness.directory.leaders.set(2, 3);
@@ -136,7 +136,7 @@ describe('a moved listener', () => {
     expect(ask(moved, 'DBSIZE')).toBe(':0\r\n');
   });
 
-  it('calls itself a cluster; one that forwards does not', () => {
+  it('reports cluster mode, unlike a forwarding listener', () => {
     expect(ask(moved, 'HELLO')).toContain('$4\r\nmode\r\n$7\r\ncluster\r\n');
     expect(ask(moved, 'INFO')).toMatch(/redis_mode:cluster\r\n[^]*# Cluster\r\ncluster_enabled:1\r\n/);
     expect(ask(forward, 'HELLO')).toContain('$4\r\nmode\r\n$10\r\nstandalone\r\n');
@@ -224,7 +224,7 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'NODES')).toMatch(/myself,master - 0 0 13 connected 100\n/);
   });
 
-  it('INFO says ok when every slot is led, else how many are not', () => {
+  it('INFO reports ok when every slot has a leader, and otherwise how many have none', () => {
     const info = (...rows: string[]): void => {
       for (const row of rows) expect(ask(moved, 'CLUSTER', 'INFO')).toContain(`${row}\r\n`);
     };
@@ -268,7 +268,7 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'COUNTKEYSINSLOT', '7')).toBe(':0\r\n');
   });
 
-  it('COUNTKEYSINSLOT refuses other numbers than slots', () => {
+  it('COUNTKEYSINSLOT rejects numbers that are not slots', () => {
     for (const bad of ['16384', '-1']) {
       expect(ask(moved, 'CLUSTER', 'COUNTKEYSINSLOT', bad)).toBe('-ERR Invalid slot\r\n');
     }
@@ -290,7 +290,7 @@ describe('CLUSTER', () => {
     expect(help.split('\r\n').length - 2).toBe(Number(/\d+/.exec(help)?.[0]));
   });
 
-  it('refuses subcommands that are wrong, unknown, or served by Redis only', () => {
+  it('rejects subcommands that are wrong, unknown, or served by Redis only', () => {
     expect(ask(moved, 'CLUSTER')).toBe("-ERR wrong number of arguments for 'cluster' command\r\n");
     expect(ask(moved, 'CLUSTER', 'SLOTS', '1')).toBe(
       "-ERR wrong number of arguments for 'cluster|slots' command\r\n",
@@ -326,7 +326,7 @@ describe('READONLY', () => {
     expect(ask(moved, 'GET', keyOf(1))).toContain('-MOVED');
   });
 
-  it('changes nothing through a forward listener', () => {
+  it('changes nothing on a forward listener', () => {
     harness.directory.replicasHere.add(1);
     expect(ask(forward, 'READONLY')).toBe('+OK\r\n');
     ask(forward, 'GET', keyOf(1));
@@ -334,7 +334,7 @@ describe('READONLY', () => {
   });
 });
 
-test.each(['READONLY', 'READWRITE', 'ASKING'])('%s is accepted, and alone changes nothing', (name) => {
+test.each(['READONLY', 'READWRITE', 'ASKING'])('%s is accepted, and changes nothing by itself', (name) => {
   expect(ask(moved, name)).toBe('+OK\r\n');
   expect(ask(forward, name)).toBe('+OK\r\n');
   expect(ask(moved, name, '1')).toBe(
@@ -343,7 +343,7 @@ test.each(['READONLY', 'READWRITE', 'ASKING'])('%s is accepted, and alone change
   expect(ask(moved, 'GET', keyOf(1))).toContain('-MOVED');
 });
 
-test('node ids are 40 hex digits, the same for ever, and differ between nodes and clusters', () => {
+test('node ids are 40 hex digits, never change, and differ between nodes and clusters', () => {
   const ids = new Set<string>();
   for (const cluster of ['cluster-a', 'cluster-b', '']) {
     for (let node = 1; node <= 200; node++) {
@@ -356,5 +356,5 @@ test('node ids are 40 hex digits, the same for ever, and differ between nodes an
   expect(clusterNodeId('cluster-a', 1)).toBe(PINNED_ID);
 });
 
-/** Clients keep ids: a change of this text is a change of every cluster's nodes. */
+/** Clients store node ids. Changing this value would change the node ids of every cluster. */
 const PINNED_ID = '987f479354375b6ab3f9dbb46bf36bb800000001';

@@ -1,6 +1,6 @@
 /**
- * Goal: what recordings of Redis can't show of single commands: own limits, clocks, metrics. And the command table
- * agrees with itself and with Redis' names.
+ * What Redis recordings can't show about single commands: Quorate's own limits, clocks and metrics. Also checks that
+ * the command table is consistent and uses Redis' names.
  */
 import { describe, expect, it } from 'vitest';
 import { COMMANDS, DATA_COMMAND_LIST, findRow, isRedisCommand } from '../../../../../src/kv/index.js';
@@ -21,7 +21,7 @@ describe('the table', () => {
     expect(find('get-with-meta')).toBe(-1);
   });
 
-  it('every command is one of Redis', () => {
+  it('every command is a Redis command', () => {
     expect(COMMANDS.filter(({ name }) => !isRedisCommand(name))).toEqual([]);
   });
 
@@ -44,7 +44,7 @@ describe('the table', () => {
 describe('TIME', () => {
   it('is the wall clock in seconds and microseconds', () => {
     const harness = new RespHarness();
-    harness.time.mono = 5_123.75; // beside 1,700,000,000,000 ms
+    harness.time.mono = 5_123.75; // added to 1,700,000,000,000 ms
     expect(harness.ask(harness.connect(), 'TIME\r\n')).toBe('*2\r\n$10\r\n1700000005\r\n$6\r\n123750\r\n');
     harness.time.mono = 6_000;
     expect(harness.ask(harness.connect(), 'TIME\r\n')).toBe('*2\r\n$10\r\n1700000006\r\n$1\r\n0\r\n');
@@ -54,7 +54,7 @@ describe('TIME', () => {
 describe('values that grow', () => {
   const TOO_LONG = '-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n';
 
-  it('SETRANGE reaches to the value limit and not beyond, whatever is there', () => {
+  it('SETRANGE can reach the value limit but not exceed it, whatever the current value is', () => {
     const harness = new RespHarness({ valueBytesMax: 100 });
     const client = harness.connect();
     expect(harness.ask(client, multibulk('SETRANGE', 'k', '99', 'x'))).toBe(':100\r\n');
@@ -63,7 +63,7 @@ describe('values that grow', () => {
     expect(harness.ask(client, multibulk('STRLEN', 'k'))).toBe(':100\r\n');
   });
 
-  it('APPEND stops where the state machine does, and leaves the value as it was', () => {
+  it("APPEND stops at the state machine's limit, and leaves the value unchanged", () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'k', 'x'.repeat(5 * MIB)));
@@ -72,7 +72,7 @@ describe('values that grow', () => {
     expect(harness.ask(client, multibulk('STRLEN', 'k'))).toBe(`:${8 * MIB}\r\n`);
   });
 
-  it('every command with a value refuses one above the limit, and keys above theirs', () => {
+  it('every command with a value rejects oversized values and keys', () => {
     const harness = new RespHarness({ valueBytesMax: 10 });
     const client = harness.connect();
     const [value, key] = ['v'.repeat(11), 'k'.repeat(65_536)];

@@ -1,4 +1,6 @@
-/** Goal: KEYS and RANDOMKEY find the keys that exist, step by step and within bounds. Method: as in scan-command.test.ts. */
+/**
+ * KEYS and RANDOMKEY find the existing keys, step by step and within bounds. The setup is as in scan-command.test.ts.
+ */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
@@ -23,7 +25,7 @@ function bulks(reply: string): string[] {
 const LAST = (count: number): number => count - 1;
 
 describe('KEYS', () => {
-  it('finds the keys of all shards, in however many pages and whichever order they come', () => {
+  it('finds the keys of all shards, whatever the number and order of pages', () => {
     const harness = new RespHarness({}, new KvGateway(16));
     const client = harness.connect();
     const keys = [...names('a:', 3_000), ...names('b:', 7)];
@@ -46,7 +48,7 @@ describe('KEYS', () => {
     for (let turn = 0; harness.gateway.waiting.length > 0; turn++) {
       most = Math.max(most, harness.gateway.waiting.length);
       harness.gateway.deliverAll();
-      expect(harness.gateway.waiting).toHaveLength(0); // the next questions come in the next turn
+      expect(harness.gateway.waiting).toHaveLength(0); // the next queries are sent in the next turn
       harness.time.runTurn();
       expect(turn).toBeLessThan(100);
     }
@@ -68,7 +70,7 @@ describe('KEYS', () => {
     );
   });
 
-  it('is refused when it finds more than one reply may hold, and frees what it found', () => {
+  it('is rejected when its result is too large for one reply, and frees that result', () => {
     const harness = new RespHarness({ outputBytesMax: 64 * 1024 }, new KvGateway(4));
     const client = harness.connect();
     put(harness, client, names('key:', 5_000));
@@ -118,7 +120,7 @@ describe('KEYS', () => {
     expect([harness.gateway.submitted, harness.server.connectionCount]).toEqual([submitted, 0]);
   });
 
-  it('is answered before a QUIT behind it ends the connection', () => {
+  it('is answered before a following QUIT closes the connection', () => {
     const harness = new RespHarness({}, new KvGateway(2));
     const client = harness.connect();
     put(harness, client, names('k', 3_000));
@@ -130,7 +132,7 @@ describe('KEYS', () => {
 });
 
 describe('RANDOMKEY', () => {
-  it('finds the one key there is, in whichever shard', () => {
+  it('finds the only key, in any shard', () => {
     for (let i = 0; i < 10; i++) {
       const harness = new RespHarness({}, new KvGateway(16));
       const client = harness.connect();
@@ -139,7 +141,7 @@ describe('RANDOMKEY', () => {
     }
   });
 
-  it('returns each key at some time, and nothing else', () => {
+  it('eventually returns each key, and nothing else', () => {
     const harness = new RespHarness({}, new KvGateway(4));
     const client = harness.connect();
     const keys = names('k', 12);
@@ -151,7 +153,7 @@ describe('RANDOMKEY', () => {
     expect([...seen].sort()).toEqual([...keys].sort());
   });
 
-  it('asks every shard once before it replies that there is no key', () => {
+  it('queries every shard once before it replies that there is no key', () => {
     const harness = new RespHarness({}, new KvGateway(16));
     expect(harness.ask(harness.connect(), multibulk('RANDOMKEY'))).toBe('$-1\r\n');
     expect(harness.gateway.submitted).toBe(16);

@@ -1,6 +1,6 @@
 /**
- * Goal: SCAN returns every key that exists all the time, whatever happens between its calls; its work and its reply are
- * bounded. Method: real state machines behind the gateway; leaders change and tables grow between the pages.
+ * SCAN returns every key that exists throughout the scan, whatever happens between calls, with bounded work and
+ * replies. Runs on real state machines, while leaders change and tables grow between pages.
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -70,7 +70,7 @@ describe('SCAN', () => {
     }
   });
 
-  it('E122 returns every key that stays across changes of leaders and growing tables', () => {
+  it('E122 returns every persistent key across leader changes and table growth', () => {
     const harness = new RespHarness({}, new KvGateway(4));
     const client = harness.connect();
     const [staying, leaving] = [names('stays:', 800), names('leaves:', 300)];
@@ -79,18 +79,18 @@ describe('SCAN', () => {
     const found = walk(harness, client, ['COUNT', '25'], (call) => {
       if (call % 3 === 0) harness.gateway.changeLeader((call % 4) + 1);
       if (leaving.length > 0) harness.ask(client, multibulk('DEL', ...leaving.splice(0, 10)));
-      if (added === 6_000) return; // more would keep a walk of small pages going for ever
+      if (added === 6_000) return; // more would make a scan with small pages run forever
       put(harness, client, names(`new:${call}:`, 250));
       added += 250;
     });
     expect(added).toBe(6_000);
     const returned = new Set(found);
     expect(staying.filter((key) => !returned.has(key))).toEqual([]);
-    // Keys have one place each: none of those that stayed is returned twice.
+    // Each key has one position, so no persistent key is returned twice.
     expect(found.filter((key) => key.startsWith('stays:'))).toHaveLength(staying.length);
   });
 
-  it('E122 the same with changes at random moments, and a client that asks another node each time', () => {
+  it('E122 does the same with randomly timed changes and a different node for each call', () => {
     const event = fc.record({ leader: fc.nat(3), adds: fc.nat(60), deletes: fc.nat(5) });
     fc.assert(
       fc.property(
@@ -125,7 +125,7 @@ describe('SCAN', () => {
     );
   });
 
-  it('E122 after a page that failed the same cursor goes on', () => {
+  it('E122 the same cursor resumes after a failed page', () => {
     const harness = new RespHarness({}, new KvGateway(2));
     const client = harness.connect();
     const keys = names('k', 100);
@@ -145,7 +145,7 @@ describe('SCAN', () => {
     expect(found.sort()).toEqual([...keys].sort());
   });
 
-  it('E224 begins again while the shards have other placements than the node', () => {
+  it("E224 restarts while the shards' placements differ from the node's", () => {
     const harness = new RespHarness({}, new KvGateway(2));
     const client = harness.connect();
     const keys = names('k', 50);
@@ -243,7 +243,7 @@ describe('SCAN', () => {
     }
   });
 
-  it('a pattern of 1,024 bytes is matched, a longer one is refused before any shard is asked', () => {
+  it('a pattern of 1,024 bytes is matched, and a longer one is rejected before any shard is queried', () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const client = harness.connect();
     const key = 'k'.repeat(1024);
@@ -276,7 +276,7 @@ describe('SCAN through a listener that redirects', () => {
     expect(walk(harness, plain, ['COUNT', '50']).sort()).toEqual([...keys].sort());
   });
 
-  it('goes on with its cursor in a shard that another node leads by now', () => {
+  it('resumes its cursor in a shard that another node now leads', () => {
     const harness = new RespHarness({}, new KvGateway(6));
     const [plain, cluster] = [harness.connect(), harness.connect(true, 'moved')];
     put(harness, plain, names('k', 600));

@@ -1,4 +1,4 @@
-/** What scripts promise beyond Redis' replies, which are in test/data/resp/scripts.txt. */
+/** What scripts guarantee beyond Redis' replies, which are in test/data/resp/scripts.txt. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { slotOfKey } from '../../../../../src/base/index.js';
 import { FakeBuses } from '../fake-bus.js';
@@ -41,7 +41,7 @@ describe('a script that fails', () => {
     expect(ask('EXISTS', 'a')).toBe(':0\r\n');
   });
 
-  it('changes nothing when a limit ends it, and can not catch that', () => {
+  it('changes nothing when it hits a limit, and cannot catch that error', () => {
     const endless = `redis.call('SET', KEYS[1], 1) while true do pcall(function() while true do end end) end`;
     expect(evaluate(endless, 'a')).toContain('-ERR the request exceeded its work budget');
     const large = `redis.call('SET', KEYS[1], 1) local s = 'x' while true do s = s .. s end`;
@@ -100,7 +100,7 @@ describe('the shard of a script', () => {
     'SCAN 0 TYPE match {a}*',
     'RANDOMKEY',
     'DBSIZE',
-  ])('never stands for all shards: %s is refused', (words) => {
+  ])('never represents all shards: %s is rejected', (words) => {
     expect(call(words)).toMatch(
       /^-ERR '\w+' in a script would miss the keys of other shards.*quorate place /,
     );
@@ -129,7 +129,7 @@ describe('the shard of a script', () => {
   });
 });
 
-it('a script sees the time of its entry, and every run has other random numbers', () => {
+it("a script sees its entry's time, and every run gets different random numbers", () => {
   const script = `redis.call('INCR', KEYS[1]) return {redis.call('TIME')[1], math.random(1000000)}`;
   const first = evaluate(script, 'a');
   expect(first).toContain('$10\r\n1700000000\r\n');
@@ -171,7 +171,7 @@ describe('EVALSHA at another node', () => {
     expect(there.ask(b, multibulk('SCRIPT', 'EXISTS', ...digests))).toBe('*3\r\n:1\r\n:0\r\n:1\r\n');
   });
 
-  it('answers NOSCRIPT when no node knows it, or none answers', () => {
+  it('replies NOSCRIPT when no node has the script, or none responds', () => {
     const b = there.connect();
     there.ask(b, multibulk('EVALSHA', DIGEST, '0'));
     while (buses.deliver());
@@ -184,7 +184,7 @@ describe('EVALSHA at another node', () => {
     expect(b.text).toBe(NO_SCRIPT + NO_SCRIPT);
   });
 
-  it('knows a script no longer once any node has forgotten all', () => {
+  it('no longer finds a script after any node has flushed its scripts', () => {
     const [a, b] = [here.connect(), there.connect()];
     here.ask(a, multibulk('EVAL', 'return 1', '0'));
     while (buses.deliver());
@@ -198,7 +198,7 @@ describe('EVALSHA at another node', () => {
   });
 });
 
-it('a node that knows too many scripts forgets the one that was used longest ago', () => {
+it('a node with too many scripts evicts the least recently used one', () => {
   const load = (text: string): string => ask('SCRIPT', 'LOAD', text.padEnd(1_000_000)).slice(5, -2);
   const [byDigest = '', byText = '', unused = ''] = ['return 1', 'return 2', 'return 3'].map(load);
   for (let i = 0; i < 16; i++) {

@@ -1,4 +1,6 @@
-/** What recordings of Redis can't show of the commands on bits and on several keys of one shard: shards, limits, digests. */
+/**
+ * What Redis recordings can't show about bit commands and single-shard multi-key commands: shards, limits and digests.
+ */
 import { expect, it } from 'vitest';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
@@ -8,7 +10,7 @@ const client = (harness: RespHarness, isFast = false) => {
   return (...words: string[]): string => harness.ask(stream, multibulk(...words));
 };
 
-it('on a fast listener, commands whose keys are in several shards say so, and change nothing', () => {
+it('on a fast listener, commands with keys in several shards return an error and change nothing', () => {
   const harness = new RespHarness({}, new KvGateway(16));
   const ask = client(harness, true);
   ask('MSET', 'a', '1', 'b', '2');
@@ -30,7 +32,7 @@ it('on a fast listener, commands whose keys are in several shards say so, and ch
   expect(ask('MGET', 'a', 'b', 'x', 'y')).toBe('*4\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n$-1\r\n');
 });
 
-it('a value of the longest kind can be dumped and restored', () => {
+it('a value of the maximum length can be dumped and restored', () => {
   const valueBytesMax = 100_000;
   const ask = client(new RespHarness({ valueBytesMax }));
   const value = 'v'.repeat(valueBytesMax);

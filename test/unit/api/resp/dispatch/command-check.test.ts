@@ -1,6 +1,6 @@
 /**
- * Goal: nothing runs that was meant for another user, or for a transaction.
- * Method: pipelines as clients send them.
+ * Commands that were meant for another user or for a rejected transaction never run. Uses pipelines as clients send
+ * them.
  */
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { commandNamed } from '../../../../../src/kv/index.js';
@@ -10,7 +10,7 @@ const NOT_RUN =
   "-ERR 'incr' is not available until the cluster upgrade is finished (quorate upgrade finish)\r\n";
 const ABORTED = '-EXECABORT Transaction discarded because of previous errors.\r\n';
 
-describe('E134 of a transaction that is refused nothing is applied, and each command has one reply', () => {
+describe('E134 a rejected transaction applies nothing, and each command gets one reply', () => {
   it('with a command that is newer than the cluster version', () => {
     const { harness, client } = connected();
     const incr = commandNamed('incr');
@@ -36,7 +36,7 @@ describe('E134 of a transaction that is refused nothing is applied, and each com
   });
 });
 
-describe('E135 what was meant for another user is not run', () => {
+describe('E135 commands that were meant for another user do not run', () => {
   it.each(['AUTH bob secret', 'HELLO 3 AUTH bob secret', 'AUTH Default secret'])('%s', (login) => {
     const { harness, client: admin } = connected();
     harness.askAndWait(admin, 'CONFIG SET requirepass any\r\n');
@@ -50,7 +50,7 @@ describe('E135 what was meant for another user is not run', () => {
     expect(harness.askAndWait(client, 'AUTH default any\r\nINCR n\r\n')).toBe('+OK\r\n:1\r\n');
   });
 
-  it('any password is right for the user "default", as in Redis', () => {
+  it('any password is accepted for the user "default", as in Redis', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'HELLO 3 AUTH default secret SETNAME me\r\n')).toMatch(/^%7\r\n/);
     expect(harness.ask(client, 'AUTH default other\r\nCLIENT GETNAME\r\nGET k\r\n')).toBe(
@@ -58,7 +58,7 @@ describe('E135 what was meant for another user is not run', () => {
     );
   });
 
-  it('a password without a name is refused with words that clients take as a warning', () => {
+  it('a password without a username is rejected with a message that clients treat as a warning', () => {
     const { harness, client } = connected();
     expect(harness.ask(client, 'AUTH secret\r\nGET k\r\n')).toMatch(
       /^-ERR AUTH <password> called without any password configured for the default user\..*\r\n\$-1\r\n$/,

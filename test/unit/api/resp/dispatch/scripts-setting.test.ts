@@ -12,7 +12,7 @@ it.each([
   `EVALSHA ${DIGEST} 0`,
   `EVALSHA_RO ${DIGEST} 0`,
   'SCRIPT LOAD return',
-])('%s is refused while scripts are disabled, and aborts a transaction', (command) => {
+])('%s is rejected while scripts are disabled, and aborts a transaction', (command) => {
   const harness = new RespHarness();
   const client = harness.connect();
   harness.scriptsEnabled = false;

@@ -17,7 +17,7 @@ function ask(sent: string): string {
 }
 
 describe('a command', () => {
-  it('is refused with too many arguments, whichever command it is', () => {
+  it('is rejected with too many arguments, whichever command it is', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     for (const { name } of COMMANDS.filter(
@@ -61,19 +61,19 @@ describe('a command', () => {
     expect(ask(multibulk('PUBLISH', 'a', 'v'.repeat(6_000_000)))).toBe(':0\r\n');
   });
 
-  it('aborts the transaction behind it if it is a WATCH of too many keys', () => {
+  it('aborts the following transaction if it is a WATCH of too many keys', () => {
     expect(ask(`${repeated('WATCH', NAMES_MAX + 1)}MULTI\r\nSET a 1\r\nEXEC\r\n`)).toMatch(
       /\+QUEUED\r\n\*-1\r\n$/,
     );
   });
 
-  it('is refused if its patterns take too much work', () => {
+  it('is rejected if its patterns take too much work', () => {
     expect(ask(repeated('CONFIG GET', 1000, `*[${'#'.repeat(120)}]*`))).toMatch(
       /^-ERR matching these patterns takes too much work/,
     );
   });
 
-  it('is refused if its ACL check takes too much work, the same way each time and also in a script', () => {
+  it('is rejected if its ACL check takes too much work, the same way each time and also in a script', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const rules = Array.from({ length: 10 }, (_, i) => `~*${'a'.repeat(240)}${i}*`);
@@ -92,7 +92,7 @@ describe('a command', () => {
   });
 });
 
-describe('small commands that take long', () => {
+describe('small but slow commands', () => {
   it.each([
     ['a pipeline', 'CONFIG GET x\r\n'.repeat(20)],
     ['a transaction', `MULTI\r\n${'CONFIG GET x\r\n'.repeat(20)}EXEC\r\n`],

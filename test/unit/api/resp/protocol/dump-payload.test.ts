@@ -1,6 +1,6 @@
 /**
- * The payloads of DUMP. Those that are written out here come from Redis 7.0.15. test/data/resp/dump.txt has more, and the
- * replies to damaged ones.
+ * DUMP payloads. The literal ones come from Redis 7.0.15. test/data/resp/dump.txt has more, and the replies to corrupt
+ * ones.
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../../src/base/index.js';
@@ -19,13 +19,13 @@ function dump(value: Uint8Array): Uint8Array {
   return bytesOf(driver.read(call('dump', 'k')));
 }
 
-/** The value that RESTORE makes of a payload, or its error. */
+/** The value that RESTORE decodes from a payload, or its error. */
 function read(bytes: Uint8Array): Uint8Array | string {
   const result = driver.run(call('restore', 'k', 0, bytes, 'replace')) as string;
   return result === 'OK' ? bytesOf(driver.read(call('get', 'k'))) : result.slice(1);
 }
 
-/** Type and string with a right footer. */
+/** A type and a string with a valid footer. */
 function payload(...bytes: number[]): Uint8Array {
   const all = Uint8Array.from([...bytes, 10, 0, ...new Uint8Array(8)]);
   writeCrc64(all, 0, all.length - 8, all, all.length - 8);
@@ -36,13 +36,13 @@ const ascii = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'l
 const shown = (result: Uint8Array | string): string =>
   typeof result === 'string' ? result : `=${Buffer.from(result).toString('latin1')}`;
 
-it('the checksum is that of the catalogue', () => {
+it("the checksum matches the CRC catalog's check value", () => {
   const sum = new Uint8Array(8);
   writeCrc64(ascii('123456789'), 0, 9, sum, 0);
   expect(Buffer.from(sum).toString('hex')).toBe('cad9b8c414d9c6e9'); // E9C6D914C4B8D9CA, lowest byte first
 });
 
-it('every value comes back, whatever its length is', () => {
+it('values of every length survive a round trip', () => {
   const prng = new Prng(5);
   const texts = ['', '0', '-1', '127', '128', '-32768', '32768', '2147483647', '-2147483649', '007', '-0'];
   for (const text of texts) expect(shown(read(dump(ascii(text))))).toBe(`=${text}`);
@@ -52,19 +52,19 @@ it('every value comes back, whatever its length is', () => {
   }
 });
 
-describe('a payload from elsewhere', () => {
+describe('a payload from another server', () => {
   it('may be compressed', () => {
     expect(shown(read(payload(0, 0xc3, 9, 25, 1, 97, 97, 0xe0, 12, 0, 1, 97, 97)))).toBe(
       `=${'a'.repeat(25)}`,
     );
   });
 
-  it('is refused if it would become longer than a value may be, before anything is decompressed', () => {
+  it('is rejected if it would become longer than a value may be, before anything is decompressed', () => {
     const length = [0x80, 0x7f, 0xff, 0xff, 0xff];
     expect(read(payload(0, 0xc3, 3, ...length, 0, 97, 97))).toBe('ERR value is longer than 100000 bytes');
   });
 
-  it('is refused if its parts do not fit together', () => {
+  it('is rejected if its parts are inconsistent', () => {
     const broken = [
       [0],
       [],
@@ -80,11 +80,11 @@ describe('a payload from elsewhere', () => {
       expect([bytes, read(payload(...bytes))]).toEqual([bytes, 'ERR Bad data format']);
   });
 
-  it('is refused with its name if Quorate does not have its type', () => {
+  it("is rejected with the type's name if Quorate does not support the type", () => {
     expect(read(payload(28, 0, 0))).toBe('ERR the payload cannot be restored: type array');
   });
 
-  it('is refused if one bit differs, or if it is too short', () => {
+  it('is rejected if one bit differs, or if it is too short', () => {
     const wrong = 'ERR DUMP payload version or checksum are wrong';
     const good = dump(ascii('value'));
     for (let bit = 0; bit < good.length * 8; bit++) {

@@ -1,5 +1,5 @@
 /**
- * Goal: the commands depend on the bytes alone. Method: every sample as a whole, byte by byte, and split at every
+ * The parsed commands depend only on the bytes. Every sample is parsed whole, byte by byte, and split at every
  * position.
  */
 import { describe, expect, it } from 'vitest';
@@ -69,7 +69,7 @@ describe('chunks', () => {
 describe('limits', () => {
   const tooBigInline = 'ERR Protocol error: too big inline request';
 
-  it('E94 an inline command of 64 KiB passes, one byte more does not, line end or not', () => {
+  it('E94 an inline command of 64 KiB is accepted but one more byte is not, with or without a line end', () => {
     const line = 'x'.repeat(64 * 1024);
     expect(parse([`${line}\n`])).toEqual([[line]]);
     expect(parse([`${line}x\n`])).toEqual([tooBigInline]);
@@ -77,7 +77,7 @@ describe('limits', () => {
     expect(parse([line])).toEqual([]);
   });
 
-  it('E94 counts and lengths of 64 KiB of digits are refused', () => {
+  it('E94 counts and lengths of 64 KiB of digits are rejected', () => {
     const digits = '1'.repeat(64 * 1024);
     expect(parse([`*${digits}`])).toEqual(['ERR Protocol error: too big mbulk count string']);
     expect(parse([`*1\r\n$${digits}`])).toEqual(['ERR Protocol error: too big bulk count string']);
@@ -92,7 +92,7 @@ describe('limits', () => {
     expect(parse(['*2147483648\r\n'])).toEqual(['ERR Protocol error: invalid multibulk length']);
   });
 
-  it('E94 a bulk of the limit passes, also as the payload of a DUMP, and nothing longer does', () => {
+  it('E94 a bulk string at the limit is accepted, even as a DUMP payload, but nothing longer is', () => {
     const value = 'v'.repeat(LIMITS.valueBytesMax + DUMP_OVERHEAD_BYTES);
     expect(parse([multibulk('RESTORE', 'k', value)])).toEqual([['RESTORE', 'k', value]]);
     expect(parse([multibulk('SET', 'k', `${value}v`)])).toEqual([
@@ -106,7 +106,7 @@ describe('limits', () => {
     ).toHaveLength(1);
   });
 
-  it('E94 a command beyond the limit for commands is skipped, however it is cut into chunks', () => {
+  it('E94 a command above the command size limit is skipped, however it is split into chunks', () => {
     const limits = { valueBytesMax: 100, commandBytesMax: 10 };
     const fits = ['SET', 'k', '123456'];
     const sample =
@@ -121,7 +121,7 @@ describe('limits', () => {
       expect(parse([sample.slice(0, split), sample.slice(split)], limits)).toEqual(expected);
   });
 
-  it('E94 announced lengths take no memory before the bytes come', () => {
+  it('E94 declared lengths take no memory before the bytes arrive', () => {
     const parsers: RespParser[] = [];
     const before = process.memoryUsage().arrayBuffers;
     for (let i = 0; i < 1000; i++) {

@@ -1,6 +1,6 @@
 /**
- * Goal: the messages between nodes don't change by accident. Method: the samples of test/golden/bus-v1.json, which one node
- * sends, and another one understands.
+ * Guards the messages between nodes against accidental changes. One node must send the samples in
+ * test/golden/bus-v1.json, and another must understand them.
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -12,7 +12,7 @@ const golden = JSON.parse(
   readFileSync(new URL('../../../../golden/bus-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
-it('the first message of each topic is that of the golden file', () => {
+it('the first message of each topic matches the golden file', () => {
   const w = new HarnessCluster(2);
   const [first, second] = [w.connect(1), w.connect(2)];
   w.ask(2, second, 'HELLO 3\r\nSUBSCRIBE c\r\nCLIENT TRACKING on\r\n');
@@ -32,7 +32,7 @@ it('the first message of each topic is that of the golden file', () => {
     const name = names.find(([, number]) => number === topic)?.[0] ?? String(topic);
     return [name, Buffer.from(bytes).toString('hex')] as const;
   });
-  // Of several messages of one topic the first one counts.
+  // Only the first message of each topic counts.
   expect(Object.fromEntries(sent.reverse())).toEqual(golden);
 });
 

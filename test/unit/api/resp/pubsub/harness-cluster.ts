@@ -1,4 +1,4 @@
-/** The front ends of several nodes, with a bus between them. The first one leads all shards. */
+/** The RESP servers of several nodes, connected by a bus. The first node leads all shards. */
 import type { NodeId } from '../../../../../src/base/index.js';
 import type { RespLimits } from '../../../../../src/api/resp/index.js';
 import { FakeBuses } from '../fake-bus.js';
@@ -25,13 +25,13 @@ export class HarnessCluster {
     return node;
   }
 
-  /** Runs all nodes until nothing happens any more. */
+  /** Runs all nodes until they are idle. */
   settle(): void {
     do for (const node of this.nodes) node.settle();
     while (this.buses.deliver());
   }
 
-  /** Lets time pass at all nodes. */
+  /** Advances time on all nodes. */
   advance(ms: number): void {
     for (const node of this.nodes) node.time.advance(ms);
     this.settle();

@@ -168,7 +168,7 @@ describe('subscriptions', () => {
 describe('in a script', () => {
   const evalText = (script: string): string => multibulk('EVAL', script, '1', 'k');
 
-  it('messages are published when it has succeeded, in their order', () => {
+  it('messages are published in order once it has succeeded', () => {
     const w = new HarnessCluster(2);
     const [subscriber, client] = [w.connect(2), w.connect(1)];
     w.ask(2, subscriber, 'SUBSCRIBE c\r\nSSUBSCRIBE s\r\n');
@@ -182,7 +182,7 @@ describe('in a script', () => {
     expect(news()).toContain(message('c', 'three'));
   });
 
-  it('nothing is published if it fails, or must not write', () => {
+  it('nothing is published if it fails or is read-only', () => {
     const harness = new RespHarness();
     const [subscriber, client] = [harness.connect(), harness.connect()];
     harness.ask(subscriber, 'SUBSCRIBE c\r\n');
@@ -214,7 +214,7 @@ describe('in a transaction', () => {
     expect(news()).toBe('');
   });
 
-  it('a client gets its own message whole, before or behind the reply to EXEC', () => {
+  it('a client gets its own message whole, before or after the reply to EXEC', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'HELLO 3\r\nSUBSCRIBE c\r\n');
@@ -245,7 +245,7 @@ it('PUBSUB on a moved listener covers one node, since cluster clients add up the
   expect(w.ask(1, client, 'PUBSUB CHANNELS\r\n')).toBe('*1\r\n$1\r\na\r\n');
 });
 
-it('a client that closes its side is no subscriber any more, and still gets its replies', () => {
+it('a client that half-closes is unsubscribed, and still gets its replies', () => {
   const w = new HarnessCluster(1);
   const [subscriber, publisher] = [w.connect(1), w.connect(1)];
   w.ask(1, subscriber, 'HELLO 3\r\nSUBSCRIBE c\r\n');

@@ -1,4 +1,4 @@
-/** Keyspace notifications: what changes in any shard reaches the clients of every node that wait for it. */
+/** Keyspace notifications: a change in any shard reaches the subscribed clients on every node. */
 import { describe, expect, it } from 'vitest';
 import { readKeyspaceEvents } from '../../../../../src/settings/index.js';
 import { multibulk } from '../resp-harness.js';
@@ -25,7 +25,7 @@ function keyEvents(events: string): string {
 }
 
 describe('keyspace notifications', () => {
-  it('tell of writes, expiries and deletions, on both kinds of channels', () => {
+  it('report writes, expiries and deletions on both kinds of channels', () => {
     const [w, news] = subscribed('KEA');
     w.ask(2, w.connect(2), 'SET k 1\r\nEXPIRE k 10\r\nSELECT 3\r\nSET k 1\r\nDEL k\r\n');
     const expected = [
@@ -54,7 +54,7 @@ describe('keyspace notifications', () => {
     expect(plain.map((read) => read())).toEqual([event, event]);
   });
 
-  it('are only those that the setting names', () => {
+  it('are limited to the classes in the setting', () => {
     const [w, [news]] = subscribed('Eg');
     w.ask(1, w.connect(1), 'SET k 1\r\nDEL k\r\n');
     expect(news?.()).toBe(push('__keyevent@0__:del', 'k'));

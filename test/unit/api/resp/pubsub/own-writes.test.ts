@@ -1,9 +1,9 @@
-/** Which changes are taken for a client's own, whatever comes first: the change, or the reply to the write. */
+/** Which changes count as a client's own, whether the change or the write's reply arrives first. */
 import { expect, it } from 'vitest';
 import { OwnWrites } from '../../../../../src/api/resp/pubsub/tracking-client.js';
 import { Tag } from '../../../../../src/kv/index.js';
 
-it('a change is the own one of a write that succeeds, whichever comes first', () => {
+it('a change is attributed to a successful write, whichever arrives first', () => {
   const own = new OwnWrites();
   own.begin(1, 'set', 'k');
   expect(own.isOwn('k')).toBe(true);
@@ -14,7 +14,7 @@ it('a change is the own one of a write that succeeds, whichever comes first', ()
   expect(own.isOwn('k')).toBe(false);
 });
 
-it('a change that came while a write failed is told after all', () => {
+it('a change that arrived during a failed write is still reported', () => {
   const own = new OwnWrites();
   own.begin(1, 'set', 'k');
   expect([own.isOwn('k'), own.isOwn('k')]).toEqual([true, false]);
@@ -22,7 +22,7 @@ it('a change that came while a write failed is told after all', () => {
   expect(own.isOwn('k')).toBe(false);
 });
 
-it('with several writes under way each one accounts for one change', () => {
+it('with several writes in flight, each accounts for one change', () => {
   const own = new OwnWrites();
   own.begin(1, 'set', 'k');
   own.begin(2, 'incr', 'k');
@@ -32,14 +32,14 @@ it('with several writes under way each one accounts for one change', () => {
   expect(own.isOwn('k')).toBe(false);
 });
 
-it('a write whose result does not say what it changed accounts for nothing', () => {
+it('a write whose result does not identify its changes accounts for nothing', () => {
   const own = new OwnWrites();
   own.begin(1, 'getdel', 'k');
   expect(own.isOwn('k')).toBe(false);
   expect(own.end(1, Tag.nil)).toBeNull();
 });
 
-it('after changes were missed nothing is taken for an own one', () => {
+it("after missed changes, no change counts as the client's own", () => {
   const own = new OwnWrites();
   own.begin(1, 'set', 'k');
   own.clear();

@@ -58,7 +58,7 @@ describe('a message', () => {
     expect(w.ask(1, w.connect(1), multibulk('PUBLISH', CHANNEL, 'x'))).toBe(':2\r\n');
   });
 
-  it('reaches many subscribers over several turns, and none twice that subscribes again meanwhile', () => {
+  it('reaches many subscribers over several turns, and only once if one resubscribes meanwhile', () => {
     const harness = new RespHarness();
     const subscribers = Array.from({ length: 50 }, () => harness.connect());
     for (const subscriber of subscribers) harness.ask(subscriber, 'SUBSCRIBE c\r\n');
@@ -96,7 +96,7 @@ it('keyspace notifications for a command with many keys all arrive, over several
   expect(received()).toBe(15_000);
 });
 
-describe('a tracking client is told to forget everything', () => {
+describe('a tracking client gets a full invalidation', () => {
   it('when comparing the changed keys with all prefixes takes too much work', () => {
     const harness = new RespHarness();
     const clients = Array.from({ length: 20 }, (_, id) => {
@@ -111,7 +111,7 @@ describe('a tracking client is told to forget everything', () => {
     for (const news of clients) expect(news()).toBe(FORGET_ALL);
   });
 
-  it('when a very long key changes that it has read', () => {
+  it('when a very long key that it has read changes', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const key = 'k'.repeat(20_000);

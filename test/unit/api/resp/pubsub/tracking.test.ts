@@ -1,6 +1,6 @@
 /**
- * CLIENT TRACKING: a client that keeps values is told when one of them changes, at whatever node it and the writer are. The
- * replies themselves are compared with Redis' in recorded-replies.test.ts.
+ * CLIENT TRACKING: a client that caches values is notified when one changes, whichever nodes it and the writer use.
+ * recorded-replies.test.ts compares the replies themselves with Redis'.
  */
 import { describe, expect, it } from 'vitest';
 import { multibulk, type FakeStream } from '../resp-harness.js';
@@ -19,7 +19,7 @@ function tracking(options = ''): { w: HarnessCluster; client: FakeStream; writer
 }
 
 describe('a tracking client', () => {
-  it('is told once of a key that it has read, and not of others', () => {
+  it('is notified once about a key that it has read, and not about other keys', () => {
     const { w, client, writer } = tracking();
     w.ask(2, client, 'GET a\r\nMGET b c\r\n');
     const news = newsOf(client);
@@ -38,7 +38,7 @@ describe('a tracking client', () => {
     ['SINTERCARD 1 k', 'SADD k a', 'SPOP k'],
     ['ZSCORE k a', 'ZADD k 1 a', 'ZINCRBY k 1 a'],
     ['XREAD COUNT 1 STREAMS k 0', 'XADD k 1 f v', 'XDEL k 1'],
-  ])('is told of changes after %s, which also abort a transaction under WATCH', (read, ...writes) => {
+  ])('is notified of changes after %s, which also abort a transaction under WATCH', (read, ...writes) => {
     const { w, client, writer } = tracking();
     for (const write of writes) {
       w.ask(2, client, `WATCH k\r\n${read}\r\n`);
@@ -49,7 +49,7 @@ describe('a tracking client', () => {
     }
   });
 
-  it('gets the reply to a read before it is told that the value is old', () => {
+  it("gets the reply to a read before that value's invalidation", () => {
     const { w, client, writer } = tracking();
     w.node(2).send(client, 'GET a\r\n');
     w.node(1).send(writer, 'SET a 1\r\n');
@@ -61,7 +61,7 @@ describe('a tracking client', () => {
     expect(news()).toBe(`_\r\n${invalidate('a')}`);
   });
 
-  it('is told once that all keys have changed after FLUSHALL, and when changes may have been missed', () => {
+  it('gets one full invalidation after FLUSHALL, and when changes may have been missed', () => {
     const { w, client, writer } = tracking();
     w.ask(2, client, 'GET a\r\n');
     const news = newsOf(client);
@@ -77,7 +77,7 @@ describe('a tracking client', () => {
     expect(news()).toBe('');
   });
 
-  it('is told at once to forget everything, although a reply is missing, and again behind that reply', () => {
+  it('gets a full invalidation immediately while a reply is pending, and again after that reply', () => {
     const { w, client } = tracking();
     w.ask(2, client, 'GET a\r\n');
     const news = newsOf(client);
@@ -90,7 +90,7 @@ describe('a tracking client', () => {
     expect(news()).toBe(`_\r\n${ALL}`);
   });
 
-  it('is still told of a key whose value it got together with the order to forget everything', () => {
+  it('is still notified about a key whose value arrived together with a full invalidation', () => {
     const { w, client, writer } = tracking();
     w.node(2).send(client, 'GET a\r\n');
     w.ask(1, writer, 'FLUSHALL\r\n');
@@ -100,7 +100,7 @@ describe('a tracking client', () => {
     expect(news()).toBe(invalidate('a'));
   });
 
-  it('with prefixes is told of every key that has one, whether it has read it or not', () => {
+  it('with prefixes is notified about every matching key, whether or not it has read it', () => {
     const { w, client, writer } = tracking('BCAST PREFIX user: PREFIX item:');
     const news = newsOf(client);
     w.ask(1, writer, 'SET user:1 1\r\nSET other 1\r\n');
@@ -124,7 +124,7 @@ describe('a tracking client', () => {
     }
   });
 
-  it('is told of keys that it has read in a transaction', () => {
+  it('is notified about keys that it has read in a transaction', () => {
     const { w, client, writer } = tracking('OPTIN');
     w.ask(2, client, 'CLIENT CACHING yes\r\nMULTI\r\nGET a\r\nGET b\r\nEXEC\r\nGET c\r\n');
     const news = newsOf(client);
@@ -132,7 +132,7 @@ describe('a tracking client', () => {
     expect(news()).toBe(invalidate('a') + invalidate('b'));
   });
 
-  it('with NOLOOP is told of the changes of others, and not of its own', () => {
+  it("with NOLOOP is notified of other clients' changes, but not its own", () => {
     for (const options of ['NOLOOP', 'BCAST NOLOOP']) {
       const { w, client, writer } = tracking(options);
       w.ask(2, client, 'GET a\r\nGET b\r\n');
@@ -144,7 +144,7 @@ describe('a tracking client', () => {
     }
   });
 
-  it('is told of the keys of its scripts', () => {
+  it('is notified about the keys of its scripts', () => {
     const { w, client, writer } = tracking();
     w.ask(2, client, multibulk('EVAL_RO', "return redis.call('GET', KEYS[1])", '1', 'a', 'b'));
     const news = newsOf(client);
@@ -152,7 +152,7 @@ describe('a tracking client', () => {
     expect(news()).toBe(invalidate('a'));
   });
 
-  it('may have another connection told, which speaks RESP2', () => {
+  it('may redirect invalidations to another connection that uses RESP2', () => {
     const w = new HarnessCluster(2);
     const [listener, client, writer] = [w.connect(2), w.connect(2), w.connect(1)];
     w.ask(2, listener, 'SUBSCRIBE __redis__:invalidate\r\n');
@@ -166,7 +166,7 @@ describe('a tracking client', () => {
     expect(w.ask(2, client, 'CLIENT TRACKINGINFO\r\n')).toContain('broken_redirect');
   });
 
-  it('that turns it off, or is reset, is told nothing more', () => {
+  it('gets no more invalidations after it turns tracking off or is reset', () => {
     for (const end of ['CLIENT TRACKING off', 'RESET']) {
       const { w, client, writer } = tracking();
       w.ask(2, client, `GET a\r\n${end}\r\n`);

@@ -1,4 +1,4 @@
-/** Requests with keys in several shards on an ordinary listener. Of four shards, b, c, d and a are in the first to the last. */
+/** Multi-shard requests on a regular listener. The keys b, c, d and a are in shards 1 to 4, in that order. */
 import { expect, test } from 'vitest';
 
 import { multibulk, RespHarness } from '../resp-harness.js';
@@ -43,7 +43,7 @@ test('a change of a watched key in any shard aborts the whole transaction', () =
     expect(ask(`WATCH a b c; SET ${key} 0; MULTI; SET a 1; SET d 1; EXEC; EXISTS d`)).toMatch(/\*-1\|:0\|$/);
 });
 
-test('a transaction that uses all keys and takes a value to another shard is refused, and says why', () => {
+test('a transaction that uses all keys and moves a value to another shard is rejected with an explanation', () => {
   expect(connect()('SET a 1; MULTI; RENAME a b; DBSIZE; EXEC; EXISTS a')).toMatch(
     /\|-CROSSSLOT .*all keys.*\|:1\|$/,
   );
@@ -77,7 +77,7 @@ test('what a script publishes is sent once', () => {
   expect(subscriber.text.match(/hello/g)).toHaveLength(2);
 });
 
-test('an MGET that is read again is atomic again', () => {
+test('a retried MGET is still atomic', () => {
   const harness = new RespHarness();
   const client = harness.connect();
   harness.gateway.failing.set(1, { reason: 'OVERLOADED', message: '' });

@@ -70,7 +70,7 @@ describe('a large transaction', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it("doesn't overtake reads whose replies find no room while it is built", () => {
+  it("doesn't overtake reads that wait for reply buffer space while it is built", () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
     const value = 'v'.repeat(150_000);
     harness.ask(harness.connect(), multibulk('SET', 'a', value));
@@ -100,7 +100,7 @@ describe('a large transaction', () => {
     expect(client.text.slice(-32)).toBe('>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n');
   });
 
-  it('is refused, and applies nothing, if it grows too large when it is encoded', () => {
+  it('is rejected and applies nothing if it is too large once encoded', () => {
     const harness = new RespHarness({ commandBytesMax: 1024 * 1024 });
     // A transaction carries the text of each script that it names by digest.
     const [first = '', second = ''] = ['1', '2'].map((number) => {
@@ -115,7 +115,7 @@ describe('a large transaction', () => {
     expect(harness.ask(queued(harness, first + first), 'EXEC\r\n')).toBe('*2\r\n:1\r\n:1\r\n');
   });
 
-  it('keeps a bounded size of replies to commands that need no shard, and still runs them all', () => {
+  it('limits the buffered replies of commands that need no shard, but still runs them all', () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 });
     const client = queued(harness, `${'COMMAND\r\n'.repeat(100)}CLIENT SETNAME last\r\n`);
     expect(harness.ask(client, 'EXEC\r\nCLIENT GETNAME\r\n')).toMatch(

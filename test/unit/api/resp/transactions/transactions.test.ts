@@ -17,7 +17,7 @@ function oneShard(): RespHarness {
 }
 
 describe('MULTI and EXEC', () => {
-  it('run the queued commands in one step, and give their replies as one array', () => {
+  it('run the queued commands in one step and return their replies as one array', () => {
     const harness = oneShard();
     const client = harness.connect();
     expect(ask(harness, client, 'MULTI', 'SET a 5', 'INCR a', 'GET a', 'MGET a b', 'EXEC')).toBe(
@@ -26,7 +26,7 @@ describe('MULTI and EXEC', () => {
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('shape each reply as the command does by itself', () => {
+  it('format each reply as the standalone command would', () => {
     const harness = oneShard();
     const client = harness.connect();
     const queued = ['SETNX a 1', 'SETNX a 2', 'EXPIRE a 100', 'TTL a', 'TYPE a', 'GETSET a x', 'INCR a'];
@@ -35,7 +35,7 @@ describe('MULTI and EXEC', () => {
     );
   });
 
-  it('go on after a command that fails, also one that fails before it reaches a shard', () => {
+  it('continue after a failed command, even one that fails before it reaches a shard', () => {
     const harness = oneShard();
     const client = harness.connect();
     expect(ask(harness, client, 'MULTI', 'INCRBY a x', 'SET a 1 EX 0', 'SET a 2', 'EXEC', 'GET a')).toBe(
@@ -44,7 +44,7 @@ describe('MULTI and EXEC', () => {
     );
   });
 
-  it('work without any command, and without one that needs a shard', () => {
+  it('work with no commands, and with only commands that need no shard', () => {
     const harness = oneShard();
     const client = harness.connect();
     expect(ask(harness, client, 'MULTI', 'EXEC', 'MULTI', 'PING', 'ECHO x', 'EXEC')).toBe(
@@ -53,14 +53,14 @@ describe('MULTI and EXEC', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('answer commands that change the protocol or need no shard in their place', () => {
+  it('keep the reply order for commands that change the protocol or need no shard', () => {
     const harness = oneShard();
     const client = harness.connect();
     const replies = ask(harness, client, 'MULTI', 'GET a', 'HELLO 3', 'GET a', 'PING', 'EXEC', 'GET a');
     expect(replies).toMatch(/^\+OK\|(\+QUEUED\|){4}\*4\|\$-1\|%7\|.*\|_\|\+PONG\|_\|$/);
   });
 
-  it('answer wrong use as Redis does', () => {
+  it('report misuse as Redis does', () => {
     const harness = oneShard();
     const client = harness.connect();
     expect(ask(harness, client, 'EXEC', 'DISCARD', 'MULTI', 'MULTI', 'WATCH a', 'SET a 1', 'EXEC')).toBe(
@@ -85,7 +85,7 @@ describe('MULTI and EXEC', () => {
     ).toBe(`+OK|${'+QUEUED|'.repeat(6)}*6|*1|$1|a|*2|$1|0|*1|$1|a|$1|a|:1|+OK|:0|`);
   });
 
-  it('E181 have 100,000 commands at most, however many a client sends', () => {
+  it('E181 queue at most 100,000 commands, however many a client sends', () => {
     const harness = oneShard();
     const client = harness.connect();
     const sent = multibulk('INCR', 'n').repeat(1_000_000);
@@ -101,7 +101,7 @@ describe('MULTI and EXEC', () => {
     expect(replies).toMatch(/-EXECABORT Transaction discarded because of previous errors\.\r\n\$-1\r\n$/);
   });
 
-  it('keep no more than a command may be long, nor more than there is memory for over all clients', () => {
+  it('queue no more than the command size limit, or the memory limit across all clients', () => {
     const harness = new RespHarness({ commandBytesMax: 1024 * 1024 }, new KvGateway(1));
     const set = multibulk('SET', 'a', 'x'.repeat(400_000));
     const client = harness.connect();
@@ -119,7 +119,7 @@ describe('MULTI and EXEC', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it('answer with an error when the replies are larger than may be kept for a client', () => {
+  it("return an error when the replies exceed the client's output limit", () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'a', 'x'.repeat(300_000)));
@@ -152,7 +152,7 @@ it('CLIENT PAUSE WRITE holds an EXEC that may write, and no other', () => {
 });
 
 describe('WATCH', () => {
-  it('lets EXEC run nothing when a key has changed, by another client or its own', () => {
+  it('aborts EXEC when a key was changed by this or another client', () => {
     const harness = oneShard();
     const client = harness.connect();
     const other = harness.connect();
@@ -186,7 +186,7 @@ describe('WATCH', () => {
     }
   });
 
-  it('aborts the transaction behind it when the versions could not be read', () => {
+  it('aborts the following transaction when the versions could not be read', () => {
     const harness = oneShard();
     const client = harness.connect();
     harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
@@ -200,7 +200,7 @@ describe('WATCH', () => {
     );
   });
 
-  it('takes back a SELECT of a transaction that did not run', () => {
+  it('reverts the SELECT of a transaction that did not run', () => {
     const harness = oneShard();
     const client = harness.connect();
     ask(harness, client, 'WATCH a', 'SET a 1');
@@ -258,7 +258,7 @@ describe('with keys in several shards, on a fast listener', () => {
     );
   });
 
-  it('E182 is refused before anything is applied when keys are watched', () => {
+  it('E182 is rejected before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
     const refusal = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
@@ -272,7 +272,7 @@ describe('with keys in several shards, on a fast listener', () => {
 });
 
 describe('on a listener that redirects', () => {
-  it('keys of two slots are refused by EXEC, and a key of another node makes it abort', () => {
+  it('EXEC rejects keys in two slots, and aborts for a key on another node', () => {
     const harness = new RespHarness({}, new KvGateway(2));
     harness.directory.leaders.set(1, 3);
     harness.directory.leaders.set(2, 3);
@@ -310,7 +310,7 @@ describe('PUBLISH in a transaction', () => {
   });
 });
 
-it('a closed connection gives the memory of its transaction back', () => {
+it("closing a connection frees its transaction's memory", () => {
   const harness = oneShard();
   const client = harness.connect();
   harness.ask(client, multibulk('MULTI') + multibulk('SET', 'a', 'x'.repeat(100_000)));

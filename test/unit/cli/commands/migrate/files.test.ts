@@ -1,4 +1,4 @@
-/** RDB files that real servers wrote (test/data/rdb), exports, and what `quorate import` says of damaged ones. */
+/** RDB files that real servers wrote (test/data/rdb), exports, and how `quorate import` reports corrupt files. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -84,7 +84,7 @@ function typesOf(entries: readonly SourceEntry[]): Record<string, number> {
   return counts;
 }
 
-/** The positions at which a file is still accepted when it is cut off there, or has a bit flipped there. */
+/** The positions at which a truncation or a flipped bit goes undetected. */
 async function unnoticed(whole: Buffer): Promise<string[]> {
   const found: string[] = [];
   for (let at = 0; at < whole.length; at++) {
@@ -148,7 +148,7 @@ describe('an RDB file', () => {
     });
   });
 
-  it('has no value kept that is longer than the limit', () => {
+  it('keeps no value that is longer than the limit', () => {
     const entries = [...new RdbReader(100).push(sample('redis-7.0'))].flat();
     const tooLarge = entries.filter(
       ({ value, problem }) => value === null && problem === 'the value is too large',
@@ -158,14 +158,14 @@ describe('an RDB file', () => {
     );
   });
 
-  it('I5 is refused if it is cut off anywhere, or has a bit flipped anywhere', async () => {
+  it('I5 is rejected if it is truncated or has a flipped bit anywhere', async () => {
     expect(await unnoticed(sample('redis-8.8'))).toEqual([]);
     expect(await problemOf(sample('redis-7.0').subarray(0, 300))).toContain(
       'the data is truncated after 300 bytes',
     );
   });
 
-  it('of a later version is refused at its first unknown type, and so is an append-only file', async () => {
+  it('of a later version is rejected at its first unknown type, and so is an append-only file', async () => {
     expect(await problemOf(Buffer.from('REDIS0099\x63'))).toContain(
       'unknown value type 99 (RDB version 99), near byte 10',
     );
@@ -190,7 +190,7 @@ describe('an RDB file', () => {
     expect(await problemOf(bytes)).toContain('append-only'),
   );
 
-  it('is in doubt if one node of a cluster wrote it', async () => {
+  it('is flagged if a single node of a cluster wrote it', async () => {
     const keys = Array.from({ length: 3000 }, (_, i) => `key:${i}`);
     const fileOf = (names: string[]): Buffer =>
       rdbOf(names.map((key) => `\x00${String.fromCharCode(key.length)}${key}\x01v`).join(''));
@@ -231,7 +231,7 @@ describe('an export', () => {
     expect(await read(...[...golden].map((byte) => Uint8Array.of(byte)))).toEqual(states);
   });
 
-  it('I5 is refused if it is cut off anywhere before its last line break, or has a bit flipped anywhere', async () => {
+  it('I5 is rejected if it is truncated before its last line break, or has a flipped bit anywhere', async () => {
     expect(await unnoticed(golden)).toEqual([`cut ${golden.length - 1}`]);
   });
 
@@ -278,10 +278,10 @@ it('a position is of no use to a follower that copies other databases', () => {
 
 describe('without asking a cluster', () => {
   const cluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
-  // The clock stands still. It would else jump with each redraw of the progress, for as long as the disk takes.
+  // The clock is frozen. Otherwise it would jump with each progress redraw for as long as the disk takes.
   const run = (line: string) => runCommand(line.split(' '), cluster, { monoMs: () => 0 });
 
-  it('a dry run tells size, time and what it would skip', async () => {
+  it('a dry run reports the size, the time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
     expect(code).toBe(1);
     expect(out).toMatch(
@@ -314,7 +314,7 @@ describe('without asking a cluster', () => {
     expect((await run(`import ${source} --dry-run`)).code).toBe(2),
   );
 
-  it('a password in the address is refused, and not repeated', async () => {
+  it('a password in the address is rejected, and not repeated', async () => {
     const { code, err } = await run('import redis://:hunter2@127.0.0.1');
     expect([code, err.includes('--source-password-file'), err.includes('hunter2')]).toEqual([2, true, false]);
   });

@@ -1,4 +1,4 @@
-/** `quorate shard checkpoint`: which shards are asked for, what is printed, and how it ends. */
+/** `quorate shard checkpoint`: which shards are requested, the output, and the exit code. */
 import { describe, expect, it } from 'vitest';
 
 import type {
@@ -23,7 +23,7 @@ function row(replica: number, outcome: CheckpointOutcomeName): CheckpointRow {
   };
 }
 
-/** Runs the words in a cluster of two shards whose replicas answer so. */
+/** Runs the command in a two-shard cluster whose replicas return these outcomes. */
 async function run(
   words: string[],
   outcomes: CheckpointOutcomeName[],
@@ -45,7 +45,7 @@ async function run(
 }
 
 describe('shard checkpoint', () => {
-  it('asks for one shard, prints a row a replica, and ends with 0', async () => {
+  it('requests one shard, prints one row per replica, and exits with 0', async () => {
     const { code, out, asked } = await run(
       ['2', '--endpoint', 'h:1', '--timeout', '5s'],
       ['written', 'current', 'empty'],
@@ -61,14 +61,14 @@ describe('shard checkpoint', () => {
     expect(out).toMatch(/3 +13 +learner +empty +- +- +-/);
   });
 
-  it.each(['refused', 'unreachable'] as const)('ends with 1 when a replica is %s', async (outcome) => {
+  it.each(['refused', 'unreachable'] as const)('exits with 1 when a replica is %s', async (outcome) => {
     const { code, out } = await run(['1'], ['written', outcome]);
     expect(code).toBe(1);
     expect(out).toContain('shard 1: 1 of 2 replicas\n');
     expect(out.includes('the replica is suspect: a gap')).toBe(outcome === 'refused');
   });
 
-  it('of all asks for each, as the node knows them, and prints them as JSON', async () => {
+  it('with all requests every shard that the node knows, and prints JSON', async () => {
     const { code, asked, out } = await run(['all', '--json'], ['written']);
     expect(code).toBe(0);
     expect(asked.map(({ method }) => method)).toEqual(['status', 'checkpoint', 'checkpoint']);
@@ -79,7 +79,7 @@ describe('shard checkpoint', () => {
     });
   });
 
-  it('says what is wrong with its words, and with the cluster', async () => {
+  it('reports invalid arguments and cluster errors', async () => {
     for (const words of [[], ['x'], ['0'], ['1', '--timeout', 'soon'], ['1', '--endpoint', 'nowhere']]) {
       expect((await run(words, ['written'])).code, words.join(' ')).toBe(2);
     }
@@ -93,7 +93,7 @@ describe('shard checkpoint', () => {
     expect(gone.err).toMatch(/^quorate: h:1 can't be reached \(UNAVAILABLE\)\n {2}next: .*--endpoint A,B/);
   });
 
-  it('tells all of it in its help', async () => {
+  it('documents all of this in its help', async () => {
     const { code, out } = await run(['--help'], []);
     expect(code).toBe(0);
     for (const word of ['SHARD', '--endpoint', '--timeout', '--json', 'unreachable', 'Exit code'])

@@ -1,4 +1,4 @@
-/** `quorate shard verify`: which shards are asked for, what is printed, and how it ends. */
+/** `quorate shard verify`: which shards are requested, the output, and the exit code. */
 import { describe, expect, it } from 'vitest';
 
 import type {
@@ -33,7 +33,7 @@ interface Ran extends RanCommand {
   }[];
 }
 
-/** Runs the words in a cluster of two shards whose replicas are found to be so. */
+/** Runs the command in a two-shard cluster whose replicas get these verdicts. */
 async function run(
   words: string[],
   verdicts: readonly Verdict[],
@@ -61,7 +61,7 @@ async function run(
 }
 
 describe('shard verify', () => {
-  it('of one shard that is equal ends with 0', async () => {
+  it('exits with 0 for a shard whose replicas match', async () => {
     const { code, out, asked } = await run(
       ['shard', 'verify', '2', '--endpoint', 'h:1', '--timeout', '5s'],
       ['equal', 'equal', 'equal'],
@@ -73,15 +73,18 @@ describe('shard verify', () => {
     expect(out).toMatch(/3 +13 +learner +equal +0123456789abcdef +1234/);
   });
 
-  it.each(['differs', 'rotten'] as const)('with a replica that is %s ends with 1', async (verdict) => {
-    const { code, out } = await run(['shard', 'verify', '1'], ['equal', 'equal', verdict]);
-    expect(code).toBe(1);
-    expect(out).toContain('shard 1: NOT equal at index 77');
-    expect(out).toMatch(new RegExp(`3 +13 +learner +${verdict} .*in words: ${verdict}`));
-    expect(out.includes('different since index 70')).toBe(verdict === 'differs');
-  });
+  it.each(['differs', 'rotten'] as const)(
+    'exits with 1 for a replica with the verdict %s',
+    async (verdict) => {
+      const { code, out } = await run(['shard', 'verify', '1'], ['equal', 'equal', verdict]);
+      expect(code).toBe(1);
+      expect(out).toContain('shard 1: NOT equal at index 77');
+      expect(out).toMatch(new RegExp(`3 +13 +learner +${verdict} .*in words: ${verdict}`));
+      expect(out.includes('different since index 70')).toBe(verdict === 'differs');
+    },
+  );
 
-  it('E143 tells a replica that did not answer from one that differs, in words and by its exit code', async () => {
+  it('E143 distinguishes an unresponsive replica from a diverged one, in its message and exit code', async () => {
     const silent = await run(['shard', 'verify', '1'], ['equal', 'equal', 'unreachable']);
     expect(silent.code).toBe(5);
     expect(silent.out).toContain(
@@ -98,7 +101,7 @@ describe('shard verify', () => {
   });
 
   it.each([[['shard', 'verify']], [['shard', 'verify', 'all']]])(
-    '%s asks for each, as the node knows them',
+    '%s requests every shard that the node knows',
     async (words) => {
       const { code, asked, out } = await run(words, ['equal']);
       expect(code).toBe(0);
@@ -107,7 +110,7 @@ describe('shard verify', () => {
     },
   );
 
-  it('of all goes on behind one that can not be verified, and ends with 1', async () => {
+  it('with all continues after a shard that cannot be verified, and exits with 1', async () => {
     const failure: ControlFailure = { code: 'SHARD_LEADER_UNKNOWN', message: 'no leader' };
     const all = await run(['shard', 'verify', '--json'], ['equal'], { 1: failure });
     expect(all.code).toBe(1);
@@ -132,12 +135,12 @@ describe('shard verify', () => {
     });
   });
 
-  it.each(['0', '-1', 'x', '1.5', '4294967296'])('of shard %s is a mistake of usage', async (which) => {
+  it.each(['0', '-1', 'x', '1.5', '4294967296'])('of shard %s is a usage error', async (which) => {
     const { code, asked } = await run(['shard', 'verify', '--', which], ['equal']);
     expect([code, asked]).toEqual([2, []]);
   });
 
-  it('says in its help what the verdicts and exit codes are', async () => {
+  it('explains the verdicts and exit codes in its help', async () => {
     const { code, out } = await run(['shard', 'verify', '--help'], []);
     expect(code).toBe(0);
     for (const word of ['equal', 'differs', 'rotten', 'unreachable', 'Exit code'])

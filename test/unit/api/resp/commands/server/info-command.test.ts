@@ -16,7 +16,7 @@ function sectionsOf(harness: RespHarness, words: string): string[] {
 }
 
 describe('INFO', () => {
-  it('has the sections of Redis in their order, and then those of the node', () => {
+  it("has Redis' sections in order, followed by the node's own", () => {
     const harness = new RespHarness();
     const byDefault = [
       'Server',
@@ -56,7 +56,7 @@ describe('INFO', () => {
     expect(client.text).toMatch(/# Keyspace\r\ndb0:keys=41,expires=3,avg_ttl=1000\r\n\r\n\+PONG\r\n$/);
   });
 
-  it('shows what the node says of memory, checkpoints and processor time', () => {
+  it("shows the node's memory, checkpoint and CPU figures", () => {
     const harness = new RespHarness();
     expect(rowsOf(harness, 'server')).toMatchObject({
       redis_version: '7.0.15',
@@ -120,7 +120,7 @@ describe('INFO', () => {
     expect(rowsOf(harness, 'commandstats')['cmdstat_get']).toMatch(/^calls=1,/);
   });
 
-  it('commands per second are those of the last seconds, however often somebody asks', () => {
+  it('commands per second cover the last few seconds, however often INFO is called', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     for (let second = 0; second < 5; second++) {
@@ -132,7 +132,7 @@ describe('INFO', () => {
     expect(rowsOf(harness, 'stats')['instantaneous_ops_per_sec']).toBe('0');
   });
 
-  it('latencystats has the time from reading a command to its answer', () => {
+  it('latencystats measures the time from reading a command to its reply', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('GET', 'k'));

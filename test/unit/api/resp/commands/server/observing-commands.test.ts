@@ -5,7 +5,7 @@ import { evalCommand, scriptRunner } from '../../../../../support/script-engine.
 import { encodeEntry, KvDriver } from '../../../../kv/kv-driver.js';
 import { bulkText, multibulk, RespHarness, type FakeStream } from '../../resp-harness.js';
 
-/** Sends a command whose answer takes a while. */
+/** Sends a command whose reply takes `tookMs`. */
 function askSlowly(harness: RespHarness, client: FakeStream, command: string, tookMs: number): void {
   harness.send(client, command);
   harness.time.mono += tookMs;
@@ -44,7 +44,7 @@ describe('SLOWLOG', () => {
     expect(text).not.toContain('secret');
   });
 
-  it('keeps the arguments of a pipeline once commands are slow, and lists no more than it can tell', () => {
+  it("records a pipeline's arguments once commands are slow, and lists only commands that it can identify", () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const pipeline = Array.from({ length: 5 }, (_, i) => multibulk('SET', `k${i}`, 'v')).join('');
@@ -57,7 +57,7 @@ describe('SLOWLOG', () => {
     for (const key of ['k0', 'k1', 'k2', 'k3', 'k4']) expect(second).toContain(`$2\r\n${key}\r\n`);
   });
 
-  it('lists twenty commands a second after a thousand, and those that stand out', () => {
+  it('after a thousand entries, lists twenty commands per second plus the outliers', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET slowlog-max-len 5000 slowlog-log-slower-than 0\r\n');
@@ -72,7 +72,7 @@ describe('SLOWLOG', () => {
     expect(harness.ask(client, 'SLOWLOG GET 1\r\n')).toContain('outlier');
   });
 
-  it('keeps as many entries as slowlog-max-len says, and none with a negative threshold', () => {
+  it('keeps slowlog-max-len entries, and none with a negative threshold', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 3\r\n');
@@ -88,14 +88,14 @@ describe('SLOWLOG', () => {
     ['GET x', 'count should be greater than or equal to -1'],
     ['GET 1 2', "unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP."],
     ['LEN 1', "wrong number of arguments for 'slowlog|len' command"],
-  ])('%s is refused', (words, error) => {
+  ])('%s is rejected', (words, error) => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), `SLOWLOG ${words}\r\n`)).toBe(`-ERR ${error}\r\n`);
   });
 });
 
 describe('LATENCY', () => {
-  it('notes long times by event once there is a threshold', () => {
+  it('records high latencies by event once a threshold is set', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     askSlowly(harness, client, multibulk('GET', 'k'), 500);
@@ -125,7 +125,7 @@ describe('LATENCY', () => {
     expect(harness.ask(client, 'LATENCY GRAPH x\r\n')).toBe("-ERR No samples available for event 'x'\r\n");
   });
 
-  it('HISTOGRAM has the calls of each command by their time', () => {
+  it("HISTOGRAM groups each command's calls by latency", () => {
     const harness = new RespHarness();
     const client = harness.connect();
     askSlowly(harness, client, multibulk('GET', 'k'), 3);
@@ -137,7 +137,7 @@ describe('LATENCY', () => {
 });
 
 describe('MONITOR', () => {
-  it('tells of the commands of all clients, without passwords and administrators’ commands', () => {
+  it("shows all clients' commands, except passwords and admin commands", () => {
     const harness = new RespHarness();
     const monitor = harness.connect();
     const client = harness.connect();
@@ -157,7 +157,7 @@ describe('MONITOR', () => {
     );
   });
 
-  it('tells of scripts', () => {
+  it('shows scripts', () => {
     const harness = new RespHarness();
     const monitor = harness.connect();
     harness.ask(monitor, 'MONITOR\r\n');
@@ -165,7 +165,7 @@ describe('MONITOR', () => {
     expect(monitor.text).toBe('+OK\r\n+1700000005.000000 [0 127.0.0.1:50000] "EVAL" "return 1" "0"\r\n');
   });
 
-  it('shows the commands of a script where its shard is led, or where a read-only one runs', () => {
+  it("shows a script's commands on its shard's leader, or on the node that runs a read-only script", () => {
     const harness = new RespHarness();
     scriptRunner.observer = harness.server.scriptObserver;
     onTestFinished(() => void (scriptRunner.observer = null));
@@ -202,7 +202,7 @@ describe('MONITOR', () => {
     expect(observed).toEqual(plain);
   });
 
-  it('takes the client the right to read keys, until RESET', () => {
+  it('prevents the client from reading keys until RESET', () => {
     const harness = new RespHarness();
     const monitor = harness.connect();
     expect(harness.ask(monitor, 'MONITOR\r\nGET k\r\nRESET\r\nGET k\r\n')).toBe(

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { bulkText, multibulk, RespHarness } from '../../resp-harness.js';
 
 describe('CONFIG SET', () => {
-  it('changes settings of the front end at once', () => {
+  it('changes listener settings immediately', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, 'CONFIG SET slowlog-max-len 5 TIMEOUT 60\r\n')).toBe('+OK\r\n');
@@ -11,7 +11,7 @@ describe('CONFIG SET', () => {
     );
   });
 
-  it('changes settings of the cluster, and answers when that is done', () => {
+  it('changes cluster settings, and replies when the change is done', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const command = 'CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru hz 20\r\nPING\r\n';
@@ -25,7 +25,7 @@ describe('CONFIG SET', () => {
     expect(harness.ask(client, 'CONFIG GET hz\r\n')).toBe('*2\r\n$2\r\nhz\r\n$2\r\n20\r\n');
   });
 
-  it('commands behind it in a pipeline run when it is done', () => {
+  it('later commands in a pipeline run after it is done', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET maxmemory 100mb\r\nCONFIG SET hz 20\r\nCONFIG GET hz\r\nSET a 1\r\n');
@@ -36,7 +36,7 @@ describe('CONFIG SET', () => {
     expect(client.text).toBe('+OK\r\n+OK\r\n*2\r\n$2\r\nhz\r\n$2\r\n20\r\n+OK\r\n');
   });
 
-  it('tells what the cluster refused', () => {
+  it('reports what the cluster rejected', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET maxmemory 1\r\n');
@@ -47,7 +47,7 @@ describe('CONFIG SET', () => {
     );
   });
 
-  it('an answer for a client that has gone is dropped', () => {
+  it('the reply for a disconnected client is dropped', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET maxmemory 0\r\n');
@@ -76,7 +76,7 @@ describe('CONFIG SET', () => {
       "failed 'maxmemory-policy' - argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, " +
         'volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction',
     ],
-  ])('%s is refused, and nothing is changed', (words, error) => {
+  ])('%s is rejected, and nothing is changed', (words, error) => {
     const harness = new RespHarness();
     const expected = error.replace(
       /^failed ('.*?')/,
@@ -103,12 +103,12 @@ describe('CONFIG SET', () => {
     );
   });
 
-  it('the value that a fixed setting has is accepted', () => {
+  it('setting a fixed setting to its current value is accepted', () => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), 'CONFIG SET appendonly yes\r\n')).toBe('+OK\r\n');
   });
 
-  it('timeout disconnects clients that send nothing, and maxclients refuses further ones', () => {
+  it('timeout disconnects clients that send nothing, and maxclients rejects further ones', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const idle = harness.connect();
@@ -123,7 +123,7 @@ describe('CONFIG SET', () => {
 });
 
 describe('checkpoints', () => {
-  it('BGSAVE and BGREWRITEAOF begin them, SAVE waits for them, and LASTSAVE tells of the last', () => {
+  it('BGSAVE and BGREWRITEAOF start them, SAVE waits for them, and LASTSAVE reports the last one', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, 'BGSAVE\r\nBGSAVE SCHEDULE\r\nBGREWRITEAOF\r\nBGSAVE x\r\nLASTSAVE\r\n')).toBe(
@@ -143,7 +143,7 @@ describe('checkpoints', () => {
 });
 
 describe('WAIT', () => {
-  it('comes after the replies to the writes before it, and tells how many other replicas have them', () => {
+  it('follows the replies to earlier writes, and reports how many other replicas have them', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, `${multibulk('SET', 'k', 'v')}WAIT 1 0\r\n`);
@@ -153,7 +153,7 @@ describe('WAIT', () => {
     expect(client.text).toBe('+OK\r\n:1\r\n');
   });
 
-  it('WAITAOF tells the same of disks, where they are synced', () => {
+  it('WAITAOF reports the same for disks, if they are synced', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, 'WAITAOF 1 1 0\r\nWAITAOF 2 0 0\r\n')).toBe(
@@ -163,7 +163,7 @@ describe('WAIT', () => {
     expect(harness.ask(client, 'WAITAOF 0 0 0\r\n')).toBe('*2\r\n:0\r\n:0\r\n');
   });
 
-  it('refuses what is no number', () => {
+  it('rejects non-numeric arguments', () => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), 'WAIT x 1\r\nWAIT 1 x\r\nWAIT 1 -1\r\n')).toBe(
       '-ERR value is not an integer or out of range\r\n-ERR timeout is not an integer or out of range\r\n' +
@@ -173,7 +173,7 @@ describe('WAIT', () => {
 });
 
 describe('ROLE, MODULE and MEMORY', () => {
-  it('answer as a Redis without replicas and modules', () => {
+  it('reply like a Redis server without replicas or modules', () => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), 'ROLE\r\nMODULE LIST\r\nMEMORY PURGE\r\n')).toBe(
       '*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n*0\r\n+OK\r\n',
