@@ -1,4 +1,4 @@
-/** Copies of bytes: every length around the limits between the ways to copy, and copies that share a slab. */
+/** Copying bytes: every length around the thresholds between copy strategies, and copies that share a slab. */
 import { describe, expect, it } from 'vitest';
 import { copyBytes, copyInto, Slab } from '../../../src/base/index.js';
 

@@ -1,4 +1,4 @@
-/** What matches was compared with Redis 7.0 on eight thousand random patterns. */
+/** The matching rules were compared with Redis 7.0 on 8,000 random patterns. */
 import fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
 import { encodeUtf8, Glob, MATCH_STEPS_MAX, MatchBudget } from '../../../src/base/index.js';
@@ -56,7 +56,7 @@ describe('a pattern', () => {
     expect(matches('??', 'ä')).toBe(true);
   });
 
-  test('case is ignored if requested, also in classes and after a backslash', () => {
+  test('case is ignored if requested, even in classes and after a backslash', () => {
     for (const [pattern, text] of [
       ['MAX*', 'maxmemory'],
       ['[A-C]x', 'bX'],
@@ -69,7 +69,7 @@ describe('a pattern', () => {
     }
   });
 
-  test('agrees with a regular expression, also for segments of more than 32 elements', () => {
+  test('agrees with a regular expression, even for segments of more than 32 elements', () => {
     const asRegExp = {
       a: 'a',
       b: 'b',

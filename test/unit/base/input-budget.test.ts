@@ -21,7 +21,7 @@ class Sender implements PartialInput {
 
   constructor(private readonly budget: InputBudget) {}
 
-  /** Whether it may go on. */
+  /** Returns whether the connection may continue. */
   send(bytes: number): boolean {
     this.receivedBytes += bytes;
     this.held += bytes;
@@ -60,11 +60,11 @@ it('E151 free budget goes first to the connections that hold the fewest bytes', 
     return sender;
   });
   expect(senders.map(({ mayRead }) => mayRead)).toEqual([true, false, false, false]);
-  senders[0]?.finish(); // one byte of room, and the second one is first now
+  senders[0]?.finish(); // one byte is free, and the second sender is now first
   expect(senders.slice(1).map(({ mayRead }) => mayRead)).toEqual([true, false, true]);
 });
 
-it('E151 a client that sends too slowly while others wait is refused; one that waits for the node is not', () => {
+it('E151 a client that sends too slowly while others wait is rejected, but one that waits for the node is not', () => {
   const { budget, check } = createWorld();
   const [silent, blocked, waiting] = [new Sender(budget), new Sender(budget), new Sender(budget)];
   silent.send(8 * MIB);
@@ -72,7 +72,7 @@ it('E151 a client that sends too slowly while others wait is refused; one that w
   blocked.isBlockedByNode = true;
   expect(waiting.send(2 * MIB)).toBe(false);
   check();
-  expect(silent.isRefused).toBe(false); // its speed is known from the second look on
+  expect(silent.isRefused).toBe(false); // its speed is only known from the second check on
   check();
   expect([silent.isRefused, blocked.isRefused, waiting.isRefused]).toEqual([true, false, false]);
   expect(waiting.mayRead).toBe(true);
@@ -93,7 +93,7 @@ it('E151 if the node itself delays the first connection, the next one may read',
   expect(first.mayRead).toBe(true);
 });
 
-it('E151 no client is refused while there is free budget, however slow it is', () => {
+it('E151 no client is rejected while there is free budget, however slow it is', () => {
   const { budget, check } = createWorld();
   const sender = new Sender(budget);
   sender.send(BYTES_MAX);
@@ -101,7 +101,7 @@ it('E151 no client is refused while there is free budget, however slow it is', (
   expect(sender.isRefused).toBe(false);
 });
 
-it('E151 a client that sends does not wait until all silent ones before it were refused', () => {
+it('E151 an active client does not wait until all silent clients ahead of it are rejected', () => {
   const { budget, check } = createWorld();
   const silent = Array.from({ length: 40 }, () => new Sender(budget));
   for (const sender of silent) sender.send(MIB / 2);

@@ -1,6 +1,7 @@
 /**
- * Goal: the public protocol's bytes don't change by accident, and what an earlier release said is understood. Method:
- * samples against test/golden/cache-wire-v1.json. Fields may be added to the proto; none of these bytes may change.
+ * Goal: the public protocol's bytes don't change by accident, and messages from earlier releases stay readable. Method:
+ * compare samples with test/golden/cache-wire-v1.json. Fields may be added to the proto, but none of these bytes may
+ * change.
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';

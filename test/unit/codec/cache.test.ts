@@ -1,6 +1,6 @@
 /**
- * Goal: what the codec of the public protocol refuses, what it lets through, and where proto3 says what an unusual
- * message means. Method: messages put together by hand. (test/property/codec/cache-wire.test.ts compares with protobufjs.)
+ * Goal: check what the public protocol's codec rejects and accepts, and that it reads unusual messages as proto3
+ * specifies. Method: handwritten messages. (test/property/codec/cache-wire.test.ts compares with protobufjs.)
  */
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { fileURLToPath } from 'node:url';
@@ -29,7 +29,7 @@ import {
 const KEY = Uint8Array.of(107);
 const bytes = (...parts: (number | Uint8Array)[]): Uint8Array =>
   Uint8Array.from(parts.flatMap((part) => (typeof part === 'number' ? [part] : [...part])));
-/** A length-delimited field of a small number. */
+/** A length-delimited field with a small field number. */
 const field = (number: number, ...body: (number | Uint8Array)[]): Uint8Array => {
   const inner = bytes(...body);
   return bytes(number * 8 + 2, inner.length, inner);
@@ -44,13 +44,13 @@ const reader = (...parts: number[]): WireReader => new WireReader().reset(Uint8A
 const ones = (count: number): number[] => Array.from({ length: count }, () => 0xff);
 
 describe('integers', () => {
-  it('of 64 bits are read up to 2^53 - 1 and refused above', () => {
+  it('of 64 bits are read up to 2^53 - 1 and rejected above', () => {
     expect(reader(...ones(7), 0x0f).uint64()).toBe(2 ** 53 - 1);
     expect(() => reader(...ones(7).map(() => 0x80), 0x10).uint64()).toThrow(MalformedMessage);
     expect(() => reader(...ones(9), 0x01).uint64()).toThrow(MalformedMessage);
   });
 
-  it('of 32 bits are read up to 2^32 - 1 and refused above', () => {
+  it('of 32 bits are read up to 2^32 - 1 and rejected above', () => {
     expect(reader(...ones(4), 0x0f).uint32()).toBe(2 ** 32 - 1);
     expect(() => reader(0x80, 0x80, 0x80, 0x80, 0x10).uint32()).toThrow(MalformedMessage);
   });
@@ -122,7 +122,7 @@ describe('a text', () => {
   });
 });
 
-describe('refused requests', () => {
+describe('rejected requests', () => {
   it.each([
     ['a group', bytes(15 * 8 + 3, 15 * 8 + 4)],
     ['an end of a group', bytes(15 * 8 + 4)],
@@ -209,7 +209,7 @@ describe('unusual messages, according to proto3', () => {
     expect([op.condition, op.keepTtl]).toEqual([0, false]);
   });
 
-  it('of two expiries the last one counts, and a time to live of 0 is one, too', () => {
+  it('the last of two expiries counts, even if it is a TTL of 0', () => {
     const last = first(operation(field(9, field(1, 8, 5, 16, 0))));
     expect([last.expiryKind, last.expiryMs]).toEqual([CacheExpiryKind.at, 0]);
     const none = first(operation(field(9, field(1))));
@@ -271,7 +271,7 @@ describe('named constants', () => {
   });
 });
 
-describe('a writer of batches', () => {
+describe('a batch writer', () => {
   it('returns bytes that the next message does not change', () => {
     const w = new PipelineResponseWriter();
     const one = (fill: number, count: number): Uint8Array => {
@@ -326,7 +326,7 @@ describe('a writer of batches', () => {
   });
 });
 
-describe('a reader of results', () => {
+describe('a result reader', () => {
   it('returns hints and map version, however many results were read', () => {
     const w = new PipelineResponseWriter();
     w.begin();

@@ -1,6 +1,6 @@
 /**
- * Goal: every frame decodes to what was encoded, and every other sequence of bytes is refused cleanly. Method: one of
- * each message; then each frame cut at every byte, with a byte too many, and with each bit flipped.
+ * Goal: every frame decodes to what was encoded, and any other byte sequence is rejected cleanly. Method: encode one of
+ * each message, then truncate each frame at every byte, add an extra byte, and flip each bit.
  */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, InvariantError } from '../../../src/base/index.js';
@@ -45,7 +45,7 @@ function raftFrame(messages: readonly Message[] = MESSAGES): Uint8Array {
   return writer.finish().slice();
 }
 
-/** Everything that a raft frame says, as data. */
+/** Decodes a Raft frame into plain data. */
 function readRaft(bytes: Uint8Array): unknown[] {
   const seen: unknown[] = [];
   decodeRaftFrame(bytes, {
@@ -55,7 +55,7 @@ function readRaft(bytes: Uint8Array): unknown[] {
   return seen;
 }
 
-/** Everything that a forward frame says, as data. */
+/** Decodes a forward frame into plain data. */
 function readForward(bytes: Uint8Array): unknown[] {
   const seen: unknown[] = [];
   const visitor: ForwardVisitor = {
@@ -173,7 +173,7 @@ describe('raft frames', () => {
     expect(writer.count).toBe(0);
   });
 
-  it('are not built from entries with a gap, or from a term that is no safe integer', () => {
+  it('are not built from entries with a gap, or from a term that isn’t a safe integer', () => {
     const writer = new RaftFrameWriter();
     writer.begin(HEADER);
     const append = MESSAGES[0] as Extract<Message, { type: 'append' }>;
@@ -273,7 +273,7 @@ describe('memory frames', () => {
 });
 
 describe('the reachability frame', () => {
-  it('survives the round trip, and is told by its length', () => {
+  it('survives the round trip, and is rejected when truncated', () => {
     const statements = [
       { node: 1, bootNumber: 2 ** 52, sequence: 3, unreachable: [2, 2 ** 32 - 1] },
       { node: 2, bootNumber: 1, sequence: 1, unreachable: [] },
@@ -286,7 +286,7 @@ describe('the reachability frame', () => {
 });
 
 describe('the address frame', () => {
-  it('survives the round trip, and is told by its length', () => {
+  it('survives the round trip, and is rejected when truncated', () => {
     const addresses = { grpc: 'a:1', peer: 'b:2', resp: '', respMoved: 'c:3', http: '[::1]:4' };
     const records = [
       { node: 2 ** 32 - 1, bootNumber: 2 ** 52, addresses },
@@ -329,17 +329,17 @@ describe('bulk frames', () => {
 });
 
 describe.each(FRAMES)('a %s frame', (_name, bytes, read) => {
-  it('E100 is refused when cut at any byte', () => {
+  it('E100 is rejected when truncated at any byte', () => {
     for (let end = 0; end < bytes.length; end++) {
       expect(() => read(bytes.slice(0, end)), `cut at ${end}`).toThrow(MalformedFrame);
     }
   });
 
-  it('E100 is refused with an additional byte', () => {
+  it('E100 is rejected with an extra byte', () => {
     expect(() => read(Uint8Array.of(...bytes, 0))).toThrow(MalformedFrame);
   });
 
-  it('E100 with any flipped bit is refused as malformed or decodes to another message', () => {
+  it('E100 with any flipped bit is rejected as malformed or decodes to another message', () => {
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const flipped = bytes.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] as number) ^ (1 << (bit & 7));

@@ -1,6 +1,6 @@
 /**
- * Goal: the bytes on the wire don't change by accident, and what an earlier release said is understood. Method: the
- * samples against test/golden/wire-v1.json. A change of a layout is a new version byte and a new golden file.
+ * Goal: the wire format doesn't change by accident, and messages from earlier releases stay readable. Method: compare
+ * the samples with test/golden/wire-v1.json. A layout change needs a new version byte and a new golden file.
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
@@ -82,10 +82,10 @@ const ADDRESS_RECORD = {
   bootNumber: 2 ** 40,
   addresses: { grpc: 'a:1', peer: 'b:2', resp: 'c:3', respMoved: '', http: 'd:4' },
 };
-/** One byte more than goes into one piece: the smallest that is cut. */
+/** One byte more than fits in a piece, which is the smallest frame that is split. */
 const LARGE = new Uint8Array(PIECE_BYTES_MAX + 1).fill(7);
 
-/** A piece of every kind; of the large frame only what stands around its bytes. */
+/** One piece of every kind. For the large frame, only the framing around its payload is included. */
 function pieces(): Uint8Array {
   const target = new Uint8Array(64);
   let end = putPiece(target, 0, PieceKind.keepAlive, new Uint8Array(0), crc32);

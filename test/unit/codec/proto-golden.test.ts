@@ -1,6 +1,6 @@
 /**
- * Goal: a number or a type in the protos, once given, keeps its meaning for ever. Method: what test/golden/proto-v1.json
- * says of each field and enum value must be so; new ones may come, under numbers that were never used.
+ * Goal: a field number or type in the protos never changes its meaning. Method: every field and enum value must match
+ * test/golden/proto-v1.json. New ones may be added under numbers that were never used.
  */
 import { readFileSync } from 'node:fs';
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
@@ -27,7 +27,7 @@ interface Descriptor {
   readonly enumType?: readonly Descriptor[];
 }
 
-/** `Message.field` and `Enum.VALUE`, each with what stands on the wire for it; calls with their paths. */
+/** Maps each `Message.field` and `Enum.VALUE` to its wire representation, and each call to its path. */
 function factsOf(file: string): Facts {
   const facts: Facts = {};
   const visit = (within: string, type: Descriptor): void => {

@@ -57,7 +57,7 @@ export const MESSAGES: readonly Message[] = [
   { ...envelope, type: 'snapshot', snapshot: { index: 100, term: 6, configuration: CONFIGURATION } },
 ];
 
-/** Of leases, and of reads at replicas that don't lead. */
+/** Messages for leases and follower reads. */
 export const READ_MESSAGES: readonly Message[] = [
   { ...envelope, type: 'read_round_response', round: 2 ** 33, promised: true },
   { ...envelope, type: 'read_request', context: 2 ** 51 },
@@ -65,7 +65,7 @@ export const READ_MESSAGES: readonly Message[] = [
   { ...envelope, type: 'read_answer', context: 2 ** 51, index: 0, ok: false },
 ];
 
-/** What came with quiescence: a frame's endings, and the flags of heartbeats. */
+/** The fields added for quiescence: a frame's leadership endings, and heartbeat flags. */
 export const ENDINGS: LeadershipEndings = { number: 2 ** 35 + 1, groups: [7, 0xffffffff] };
 
 export const QUIET_MESSAGES: readonly Message[] = [

@@ -88,7 +88,7 @@ it('an older map supplies a lost commit, but only until the shards have confirme
   // Scan cursors notice a hand-over by this count.
   expect(adopted.routingChanges).toBe(1);
 
-  // Both shards are in an attempt that the map doesn't know of, which new epochs end.
+  // Both shards are in an attempt that the map doesn't know about. New epochs end that attempt.
   const confirmed = poll(stale, [copying, copying]);
   expect(isOwnershipUnconfirmed(confirmed)).toBe(false);
   expect(confirmed.shards.map(({ epoch = 0 }) => epoch > VERSION_GAP)).toEqual([true, true]);

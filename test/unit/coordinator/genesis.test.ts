@@ -53,7 +53,7 @@ test.each([
   [2, 1],
   [3, 3],
   [5, 3],
-])('with %i nodes group 0 has %i voters', (nodes, voters) => {
+])('with %i nodes the meta group has %i voters', (nodes, voters) => {
   const metaReplicas = makeState(nodes).metaGroup.replicas;
   expect(metaReplicas).toHaveLength(voters);
   expect(new Set(metaReplicas.map((r) => r.node)).size).toBe(voters);

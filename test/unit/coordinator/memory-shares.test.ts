@@ -14,7 +14,7 @@ import type { MemoryShare, MetaShard } from '../../../src/meta/index.js';
 const MIB = 1024 * 1024;
 const USABLE = 7 / 8;
 
-/** A cluster whose leaders apply their shares when the test says so. */
+/** A cluster in which the test controls when leaders apply their shares. */
 class Cluster {
   shards: MetaShard[];
   shares: MemoryShare[] = [];
@@ -78,7 +78,7 @@ class Cluster {
   }
 }
 
-describe('shares of memory', () => {
+describe('memory shares', () => {
   it('are even at first, and leave an eighth for garbage and index', () => {
     const cluster = new Cluster(3, 16, 3, 160 * MIB);
     expect(cluster.divide()).toBe(16);
@@ -86,7 +86,7 @@ describe('shares of memory', () => {
     expect(cluster.divide()).toBe(0);
   });
 
-  it('are the least that any node of the shard can give', () => {
+  it('are limited by the shard’s node with the least memory to give', () => {
     const cluster = new Cluster(4, 4, 2, 64 * MIB);
     cluster.limits.set(1, { bytesMax: 16 * MIB, itemsMax: 0 });
     cluster.divide();
@@ -277,7 +277,7 @@ describe('shares during a hand-over', () => {
     expect(merge.share(2)).toBeGreaterThan(2 * merge.share(1) * 0.95);
   });
 
-  it('refuse a copy for which a cache would evict more than was allowed', () => {
+  it('reject a copy that would make a cache evict more than allowed', () => {
     const split = new HandOver('split', 'cache');
     const withRatio = (ratio: number): string | null =>
       whyCopyDoesNotFit(Object.assign(split, { copy: { ...split.copy, ratio, evictedRatioMax: 0.1 } }));
@@ -324,14 +324,14 @@ describe('shares during a hand-over', () => {
     expect(whyCopyDoesNotFit(cluster)).toBeNull();
   });
 
-  it('refuse a copy that would take memory from keys that cannot be evicted', () => {
+  it('reject a copy that would take memory from keys that cannot be evicted', () => {
     expect(whyCopyDoesNotFit(new HandOver('split', [40 * MIB]))).toBe(
       'node 1 needs about 20.0 MiB for a second copy of the moving keys, but has capacity for only 12.7 MiB; ' +
         'raise memory.max, move fewer slots, or put the target on other nodes',
     );
   });
 
-  it('refuse a merge beyond the limit of a shard, also without memory.max', () => {
+  it('reject a merge that exceeds the shard size limit, even without memory.max', () => {
     expect(whyCopyDoesNotFit(new HandOver('merge', [2048 * MIB, 1600 * MIB], 0))).toMatch(/at most 3.5 GiB/);
     const fitting = new HandOver('merge', [2048 * MIB, 1024 * MIB], 0);
     expect([whyCopyDoesNotFit(fitting), isCopyGranted(fitting)]).toEqual([null, true]);

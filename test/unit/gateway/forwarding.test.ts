@@ -307,7 +307,7 @@ test('a write that finds no link before its deadline is definitely rejected, bec
   expect(sink.lines[0]).toMatch(/^1: (UNAVAILABLE|SHARD_LEADER_UNKNOWN)$/);
 });
 
-test('nothing is answered inside a submit, also when it fills a frame that finds no link', () => {
+test('nothing is answered inside a submit, even when it fills a frame that finds no link', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.peers.cut(1, 2);

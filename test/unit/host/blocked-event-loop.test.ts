@@ -130,7 +130,7 @@ function follower(): Follower {
   return { timers, world, host, replica, heartbeat, sign: () => frame(null) };
 }
 
-test('E113 silence for an election time-out makes a follower campaign', () => {
+test('E113 silence for an election timeout makes a follower campaign', () => {
   const { timers, replica } = follower();
   for (let i = 0; i < ELECTION_TICKS + 1; i++) {
     timers.fire();

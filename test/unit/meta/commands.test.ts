@@ -21,7 +21,7 @@ test('E118 bootstrap takes effect once: a later one changes nothing', () => {
   expect(applyMetaCommand(state, encodeBootstrap(makeState(5, 8, 3, 'cluster-b'))).state).toBe(state);
 });
 
-test('E118 a new instance gets the next node id; asking again gives the same one', () => {
+test('E118 a new instance gets the next node id, and a repeated request gets the same id', () => {
   const state = makeState(3);
   const joined = register(state, 'new', 9);
   expect(joined.nodeId).toBe(4);
@@ -32,12 +32,12 @@ test('E118 a new instance gets the next node id; asking again gives the same one
   expect(again.state).toBe(joined.state);
 });
 
-test('an instance of the first nodes keeps its id', () => {
+test('a bootstrap node’s instance keeps its id', () => {
   const state = makeState(3);
   expect(register(state, 'instance-2', 2)).toEqual({ state, nodeId: 2 });
 });
 
-test('new addresses of a known instance grow the map version and keep its id', () => {
+test('new addresses for a known instance raise the map version and keep its id', () => {
   const state = makeState(3);
   const moved = register(state, 'instance-2', 12);
   expect(moved.nodeId).toBe(2);
@@ -64,14 +64,14 @@ test.each([1, 2, 3, 5])('a state of %i nodes survives encoding', (nodes) => {
   expect(decodeMetaState(encodeMetaState(state))).toEqual(state);
 });
 
-test('a state cut short anywhere is refused', () => {
+test('a state that is truncated anywhere is rejected', () => {
   const bytes = encodeMetaState(makeState(3));
   for (let length = 0; length < bytes.length; length++) {
     expect(() => decodeMetaState(bytes.slice(0, length)), `first ${length} bytes`).toThrow();
   }
 });
 
-test('an unknown layout and an absurd count are refused', () => {
+test('an unknown layout and an absurd count are rejected', () => {
   const bytes = encodeMetaState(makeState(3));
   const version = bytes.slice();
   version[0] = 8;

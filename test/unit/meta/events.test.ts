@@ -44,7 +44,7 @@ function machineOf(...batches: EventBatch[]): MetaMachine {
   return machine;
 }
 
-it('a flood of one kind pushes out no other', () => {
+it('a flood of one kind of event does not evict other kinds', () => {
   const list = new EventList();
   list.add(event('node_down'));
   for (let i = 0; i < 2 * EVENTS_MAX; i++) list.add(event('checkpoint'));
@@ -52,7 +52,7 @@ it('a flood of one kind pushes out no other', () => {
   expect([list.all[0]?.kind, list.all[1]?.id]).toEqual(['node_down', EVENTS_MAX + 3]);
 });
 
-it('a batch counts once, also after a snapshot, and makes no new map', () => {
+it('a batch counts once, even after a snapshot, and creates no new map', () => {
   const machine = machineOf(batch(1, 1), batch(1, 1), batch(2, 1), batch(1, 2), batch(1, 1, 99));
   expect(machine.events.all.map(({ kind }) => kind)).toEqual(['cluster_founded', 'alert', 'alert']);
   expect(machine.state).toEqual(machineOf().state);
@@ -66,7 +66,7 @@ it('a batch counts once, also after a snapshot, and makes no new map', () => {
   expect([copy.events.all, copy.stateHash()]).toEqual([machine.events.all, machine.stateHash()]);
 });
 
-it('backups, restores and followers keep state in settings, of which only the news are events', () => {
+it('backups, restores and followers keep their state in settings, and only notable changes become events', () => {
   const machine = machineOf();
   for (const [name, value] of [
     ['backup:last', '{"target":"s3://secret"}'],
@@ -86,7 +86,7 @@ it('a malformed batch adds nothing', () => {
   expect(machineOf(malformed).events.lastId).toBe(1);
 });
 
-it('a text is cut and cleaned so that the meta group takes it', () => {
+it('a text is truncated and sanitized so that the meta group accepts it', () => {
   const text = eventText(`\x1bx${'😀'.repeat(200)}`);
   expect(text).toMatch(/^\?x(😀)+\?…$/u);
   expect(machineOf({ ...batch(1, 1), events: [{ ...event('alert'), text }] }).events.lastId).toBe(2);
@@ -112,7 +112,7 @@ it('a watcher gets every event once, page by page', () => {
   ]);
 });
 
-it('has the bytes of the golden file', () => {
+it('is encoded as in the golden file', () => {
   const list = new EventList();
   list.addBatch(batch(5, 6), new Set([1]));
   expect(toHex(encodeRecordEvents(encodeEventBatch(batch(5, 6))))).toBe(GOLDEN.recordEvents);

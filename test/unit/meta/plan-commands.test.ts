@@ -91,7 +91,7 @@ describe('plans', () => {
     expect(begin(state).state).toBe(state);
   });
 
-  it('are refused if they name an unknown replica or node, or one that exists already', () => {
+  it('are rejected if they name an unknown replica or node, or a replica that already exists', () => {
     const good = moveOf(START);
     const problem = (change: Partial<NewMove>): string =>
       begin(START, { moves: [{ ...good, ...change }] }).refusal ?? 'none';
@@ -136,7 +136,7 @@ describe('plans', () => {
     expect(refusalOf(state, encodePlanAction(1, 'pause'))).toBe('plan 1 is already aborted');
   });
 
-  it('are kept after their end only if they are among the last ones', () => {
+  it('are kept after they finish only if they are among the most recent', () => {
     let state = START;
     for (let i = 1; i <= 40; i++) {
       state = begin(state).state;
@@ -159,7 +159,7 @@ describe('nodes that are drained', () => {
     );
   });
 
-  it('are refused if too few would be left, and if they don’t exist', () => {
+  it('are rejected if too few nodes would remain, or if they don’t exist', () => {
     const { state } = drain(START, 2);
     expect(drain(state, 3).refusal).toMatch(/without node 3, there would be 2 nodes for 3 replicas/);
     expect(drain(must(state, encodeSetting('replicas', '2')), 3).refusal).toBeUndefined();

@@ -75,7 +75,7 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
   );
 });
 
-test('E124 once it is ordered, reports of old replicas are refused, and those of the successor accepted', () => {
+test('E124 once a recovery is ordered, reports from old replicas are rejected, and the successor’s are accepted', () => {
   const state = succeed(recover(START, left.node).state);
   const version = SHARD.configurationVersion + VERSION_GAP;
   expect(shardOf(state)).toMatchObject({ configurationVersion: version, highestId: SUCCESSOR });
@@ -119,7 +119,7 @@ test('E124 the meta group continues from the newest state that its node had, wit
   }
 });
 
-test('E140 of two recoveries of the meta group one has the higher versions of everything: map, members and shards', () => {
+test('E140 of two meta group recoveries, one has higher versions for everything: map, members and shards', () => {
   const recoveredAs = (history: number): MetaState => {
     const replica = successorId(3, history);
     const members = {

@@ -17,7 +17,7 @@ const OLD: VersionRange = { min: 1, max: 1 };
 const BOTH: VersionRange = { min: 1, max: 2 };
 const NEW: VersionRange = { min: 2, max: 3 };
 
-/** Three nodes at version 1 that know these. */
+/** Three nodes at version 1 that support the given version ranges. */
 function cluster(...versions: VersionRange[]): MetaState {
   const state = makeState(versions.length);
   return {
@@ -32,7 +32,7 @@ function reports(state: MetaState, node: number, versions: VersionRange): MetaOu
 }
 
 describe('raising the cluster version', () => {
-  it('E125 is refused, naming the nodes, until every node knows the version', () => {
+  it('E125 is rejected, naming the nodes, until every node supports the version', () => {
     let state = cluster(BOTH, OLD, OLD);
     expect(upgradeTarget(state)).toBe(2);
     const refused = applyMetaCommand(state, encodeRaise(2));
@@ -77,7 +77,7 @@ describe('raising the cluster version', () => {
 });
 
 describe('a node’s report of its versions', () => {
-  it('E125 is refused if its build does not know the version: a new node is not admitted, and a known one stays as it was', () => {
+  it('E125 is rejected if its build does not support the version: a new node is not admitted, and a known one is unchanged', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
     const joins = applyMetaCommand(state, makeRegistration('late', 9, OLD));
     expect(joins.state).toBe(state);
@@ -92,7 +92,7 @@ describe('a node’s report of its versions', () => {
     expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to 2 first/);
   });
 
-  it('E125 and a raise are ordered by the log: in either order no node is left that does not know the version', () => {
+  it('E125 and a raise are ordered by the log, so in either order every node supports the version', () => {
     const start = cluster(BOTH, BOTH, BOTH);
     const raiseFirst = applyMetaCommand(start, encodeRaise(2)).state;
     expect(reports(raiseFirst, 2, OLD).state.nodes[1]?.versions).toEqual(BOTH);
@@ -107,7 +107,7 @@ describe('a node’s report of its versions', () => {
   });
 });
 
-it('the caller gets a refusal as a failed result with reason and message', () => {
+it('the caller gets a rejection as a failed result with a reason and a message', () => {
   const machine = new MetaMachine(() => undefined);
   const results: Uint8Array[] = [];
   const apply = (command: Uint8Array): void => {

@@ -1,4 +1,6 @@
-/** Founding a cluster (docs/decisions/0002-birth-of-a-cluster.md), with servers whose calls take time and get lost. */
+/**
+ * Bootstrapping a cluster (docs/decisions/0002-birth-of-a-cluster.md), with servers whose calls are delayed or lost.
+ */
 import { expect, test } from 'vitest';
 import type { VersionRange } from '../../../src/base/index.js';
 import { ControlNet, TestServer } from '../../support/loop/control.js';
@@ -24,7 +26,7 @@ function clusters(all: readonly TestServer[]): string[] {
   return [...new Set(all.map((server) => server.member?.clusterId ?? 'none'))];
 }
 
-test('init at one server makes one cluster of all servers that wait', () => {
+test('init on one server creates one cluster from all waiting servers', () => {
   const { all, world } = servers(3);
   const outcome = at(all, 2).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -85,7 +87,7 @@ test('with too few servers, init names the missing ones and says what to do', ()
   expect(server.becoming).toBeNull();
 });
 
-test('with --allow-fewer the cluster is founded by the present servers once the wait is over', () => {
+test('with --allow-fewer the available servers create the cluster once the wait is over', () => {
   const world = new LoopWorld();
   const net = new ControlNet(world);
   const server = new TestServer(net, 1, [2, 3]);
@@ -99,7 +101,7 @@ test('with --allow-fewer the cluster is founded by the present servers once the 
   expect(other.member?.clusterId).toBe(server.member?.clusterId);
 });
 
-test('E118 a repeated init at the same server is refused while the first is under way', () => {
+test('E118 a repeated init on the same server is rejected while the first is in progress', () => {
   const { all, world } = servers(3);
   const first = at(all, 1).init();
   const second = at(all, 1).init();
@@ -108,7 +110,7 @@ test('E118 a repeated init at the same server is refused while the first is unde
   expect(clusters(all)).toHaveLength(1);
 });
 
-test('E118 two inits at once make one cluster: the lower instance id wins', () => {
+test('E118 two concurrent inits create one cluster, and the lower instance id wins', () => {
   const { all, world } = servers(2);
   const lower = at(all, 1).init({ replicas: 2 });
   const higher = at(all, 2).init({ replicas: 2 });
@@ -118,7 +120,7 @@ test('E118 two inits at once make one cluster: the lower instance id wins', () =
   expect(higher[0]).toMatch(/^ALREADY_INITIALISED/);
 });
 
-test('E118 an init that arrives while the server becomes a member is refused', () => {
+test('E118 an init that arrives while the server is becoming a member is rejected', () => {
   const { all, world } = servers(3);
   for (const server of all) server.becomeMs = 500;
   const first = at(all, 1).init();
@@ -128,12 +130,12 @@ test('E118 an init that arrives while the server becomes a member is refused', (
   world.until(() => first.length > 0, 'the first is answered');
 });
 
-test('a server that joined by itself answers the genesis of its founder once it is a member', () => {
+test('a server that joined by itself answers the bootstrap node’s genesis once it is a member', () => {
   const { net, all, world } = servers(3);
   at(all, 2).becomeMs = 3000; // longer than a call takes
   net.lose = (_, to, method) => (method === 'found' && to === at(all, 2).address ? lost() : null);
   let genesisCalls = 0;
-  // The first answer is lost. The second call finds the server on its way to become a member.
+  // The first reply is lost. The second call arrives while the server is becoming a member.
   const lost = (): 'reply' | null => (at(all, 1).becoming !== null && genesisCalls++ === 0 ? 'reply' : null);
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered', 10_000);
@@ -141,7 +143,7 @@ test('a server that joined by itself answers the genesis of its founder once it 
   expect(genesisCalls).toBe(2);
 });
 
-test('E118 two inits among four servers make at most one cluster, whatever messages are lost or late', () => {
+test('E118 two inits among four servers create at most one cluster, whatever messages are lost or late', () => {
   for (let seed = 1; seed <= 40; seed++) {
     const { net, all, world } = servers(4, seed);
     const { prng } = world;
@@ -167,7 +169,7 @@ test('E118 two inits among four servers make at most one cluster, whatever messa
   }
 });
 
-test('a server that is claimed refuses another founder until the claim is released', () => {
+test('a claimed server rejects another bootstrap node until the claim is released', () => {
   const { all } = servers(1);
   const { waiting } = at(all, 1);
   const answers: string[] = [];
@@ -185,7 +187,7 @@ test('a server that is claimed refuses another founder until the claim is releas
   expect(answers).toEqual(['yes', 'no', 'yes', 'yes', 'no', 'yes', 'yes']);
 });
 
-test('a claim whose founder died is forgotten after 15 s', () => {
+test('a claim whose bootstrap node died is forgotten after 15 s', () => {
   const { all, world } = servers(1);
   const { waiting } = at(all, 1);
   const answers: boolean[] = [];
@@ -202,7 +204,7 @@ test('a claim whose founder died is forgotten after 15 s', () => {
   expect(answers).toEqual([true, false, true]);
 });
 
-test('E118 a founder that has decided, and is about to be a member, accepts no other founder’s claim', () => {
+test('E118 a bootstrap node that has decided, and is about to be a member, accepts no other claim', () => {
   const { all, world } = servers(1);
   const server = at(all, 1);
   server.becomeMs = 500; // a slow disk
@@ -217,7 +219,7 @@ test('E118 a founder that has decided, and is about to be a member, accepts no o
   expect(answers).toEqual([false]);
 });
 
-test('a founder that has not decided gives way to another founding', () => {
+test('a bootstrap node that has not decided yields to another bootstrap attempt', () => {
   const { all } = servers(1);
   const server = at(all, 1);
   const outcome = server.init({ replicas: 3, waitMs: 5000 });
@@ -233,7 +235,7 @@ test('a founder that has not decided gives way to another founding', () => {
   expect(outcome).toEqual([expect.stringContaining('127.0.0.1:7609')]);
 });
 
-test('--single founds a cluster of one node at once', () => {
+test('--single creates a one-node cluster immediately', () => {
   const { net, world } = servers(0);
   const server = new TestServer(net, 1, [], undefined, undefined, { shards: 8, replicas: 1 });
   world.run(50);
@@ -276,7 +278,7 @@ test('a server that missed the genesis finds the cluster, and joins under the id
   expect(clusters(all)).toHaveLength(1);
 });
 
-test('hello lists the servers that wait, without those that were not heard for 5 s', () => {
+test('hello lists the waiting servers, except those that have been silent for 5 s', () => {
   const { all, world } = servers(1);
   const { waiting } = at(all, 1);
   const hello = (from: number, clusterId = ''): string[] =>
@@ -290,7 +292,7 @@ test('hello lists the servers that wait, without those that were not heard for 5
   expect(hello(9, 'a-cluster'), 'a member waits for nothing').toEqual(['instance-1', 'instance-8']);
 });
 
-test('after its end it sends nothing more', () => {
+test('sends nothing after it has stopped', () => {
   const { net, all, world } = servers(2);
   world.run(1000);
   at(all, 1).waiting.end();
@@ -312,7 +314,7 @@ function builds(...known: VersionRange[]): { net: ControlNet; all: TestServer[];
   };
 }
 
-test('E125 a cluster of several builds is founded at the newest version that all of them know', () => {
+test('E125 a cluster of mixed builds is created at the newest version that all of them support', () => {
   const { all, world } = builds({ min: 7, max: 9 }, { min: 7, max: 8 }, { min: 8, max: 15 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -322,7 +324,7 @@ test('E125 a cluster of several builds is founded at the newest version that all
   expect(state?.nodes.map(({ versions }) => versions.max)).toEqual([9, 8, 15]);
 });
 
-test('E125 builds without a common version found no cluster, and init names the versions of each', () => {
+test('E125 builds without a common version create no cluster, and init names each build’s versions', () => {
   const { all, world } = builds({ min: 7, max: 7 }, { min: 8, max: 9 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -332,7 +334,7 @@ test('E125 builds without a common version found no cluster, and init names the 
   expect(clusters(all)).toEqual(['none']);
 });
 
-test('E125 a server of an older build that finds a cluster is refused, and ends', () => {
+test('E125 a server with an older build that finds a cluster is rejected, and exits', () => {
   const { net, all, world } = builds({ min: 7, max: 8 }, { min: 7, max: 8 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -344,7 +346,7 @@ test('E125 a server of an older build that finds a cluster is refused, and ends'
   expect([late.member, at(all, 2).member?.state.nodes.length]).toEqual([null, 3]);
 });
 
-test('E125 a server does not found a cluster with a build of an older format', () => {
+test('E125 a server does not create a cluster with a build that has an older format', () => {
   const { all, world } = builds({ min: 7, max: 7 }, { min: 7, max: 7 }, { min: 1, max: 6 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');

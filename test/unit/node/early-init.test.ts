@@ -1,10 +1,12 @@
-/** `quorate init` right after the servers were started, as scripts do it: the cluster is founded as soon as a server listens. */
+/**
+ * Scripts run `quorate init` right after starting the servers. The cluster must be created as soon as a server listens.
+ */
 import { expect, it } from 'vitest';
 
 import { PlainWorld } from '../../sim/worlds/plain-world.js';
 import { WORLD } from '../../sim/world/loop.js';
 
-it('founds the cluster with the first call that reaches the server', () => {
+it('creates the cluster with the first call that reaches the server', () => {
   const world = new PlainWorld(2, 7, { isUnfounded: true });
   const { cluster, loop } = world;
   const [machine] = cluster.machines;

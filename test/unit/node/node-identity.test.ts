@@ -16,7 +16,7 @@ test('stored values are read as they were written', () => {
   expect(decodeMembership(encodeMembership(membership))).toEqual(membership);
 });
 
-test('values of another version are refused', () => {
+test('values of another version are rejected', () => {
   for (const bytes of [
     encodeText('x'),
     encodeNumber(1),
@@ -28,7 +28,7 @@ test('values of another version are refused', () => {
   }
 });
 
-test('values cut short anywhere are refused', () => {
+test('values that are truncated anywhere are rejected', () => {
   const bytes = encodeMembership({ clusterId: 'c', nodeId: 1, state: makeState(2) });
   for (let length = 0; length < bytes.length; length++) {
     expect(() => decodeMembership(bytes.slice(0, length)), `first ${length} bytes`).toThrow();

@@ -42,7 +42,7 @@ beforeEach(() => {
   );
 });
 
-it('a node that starts waits for every group, at first also for groups that seem to have lost their majority', () => {
+it('a starting node waits for every group, at first even for groups that seem to have lost their majority', () => {
   facts.isLoading = true;
   expect(readiness.missing()).toEqual(['replicas are being loaded from disk']);
   facts.isLoading = false;
@@ -91,7 +91,7 @@ it('a page names a limited number of groups', () => {
   expect(nameGroups(groups).at(-1)).toBe('4 more');
 });
 
-it('a node is dead when its log stands still, and not when it lacks a majority', () => {
+it('a node fails the liveness check when its log is stalled, but not when it lacks a majority', () => {
   leaderless = unserved = lost = [META_GROUP, 1, 2, 3, 4, 5, 6, 7, 8];
   facts.host.logWriteMs = 119_999;
   expect(readiness.whyDead()).toBe('');

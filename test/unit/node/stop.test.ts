@@ -7,7 +7,7 @@ import { SimCluster } from '../../sim/world/cluster.js';
 import { SimLoop } from '../../sim/world/loop.js';
 import { SimNetwork } from '../../sim/world/network.js';
 
-/** A start takes some milliseconds: its steps lie between these moments. */
+/** Startup takes a few milliseconds, and its steps fall between these times. */
 const MOMENTS_MS = [0, 0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.7, 1, 1.5, 2, 3, 5, 10, 100, 2_000];
 
 function world(founded: boolean) {

@@ -157,7 +157,7 @@ test('a dead follower does not keep the group awake; a live one that lags does',
   expect(asleep(cluster)).toEqual([1, 2]);
 });
 
-test('a follower that is silent for twenty election time-outs does not keep the group awake', () => {
+test('a follower that is silent for twenty election timeouts does not keep the group awake', () => {
   const cluster = makeLed();
   cluster.at(3).crash();
   run(cluster, 19 * ELECTION_TICKS);
@@ -223,7 +223,7 @@ test('a quiesced follower rejects votes and prevotes; a leader that receives a v
   expect(cluster.raft(1).term).toBe(term);
 });
 
-test('E111 followers that learn that their leader is gone campaign within one election time-out', () => {
+test('E111 followers that learn that their leader is gone campaign within one election timeout', () => {
   const cluster = makeAsleep();
   cluster.at(1).crash();
   for (const id of [2, 3]) cluster.raft(id).wake(true);
@@ -233,7 +233,7 @@ test('E111 followers that learn that their leader is gone campaign within one el
   expect(asleep(cluster)).toEqual([2, 3]);
 });
 
-test('a follower that merely wakes gives its leader a whole election time-out', () => {
+test('a follower that merely wakes gives its leader a whole election timeout', () => {
   const cluster = makeAsleep();
   cluster.raft(2).wake(false);
   for (let i = 0; i < ELECTION_TICKS - 1; i++) cluster.raft(2).tick(true);

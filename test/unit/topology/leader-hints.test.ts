@@ -58,7 +58,7 @@ test('gossip in small portions reaches the same hints, and repeating it changes 
   expect(gossip(b, a)[1]).toBe(0);
 });
 
-test('many changes of few groups keep the memory of changes short and cursors valid', () => {
+test('many changes to a few groups keep the change history short and cursors valid', () => {
   const a = new LeaderHints();
   const b = new LeaderHints();
   a.update(1, 1, 1, 1);
@@ -72,7 +72,7 @@ test('many changes of few groups keep the memory of changes short and cursors va
   expect(b.get(2)?.term).toBe(10_000);
 });
 
-test('malformed hints are refused', () => {
+test('malformed hints are rejected', () => {
   const hints = new LeaderHints();
   expect(() => hints.merge(new ByteReader(new Uint8Array([9, 0, 0, 0, 0])))).toThrow('format version 9');
   expect(() => hints.merge(new ByteReader(new Uint8Array([1, 255, 255, 255, 255])))).toThrow('too few bytes');

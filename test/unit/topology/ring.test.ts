@@ -3,7 +3,7 @@ import { buildRing, firstOnRing, type Ring, type RingNode } from '../../../src/t
 
 const nodesUpTo = (count: number): RingNode[] => Array.from({ length: count }, (_, i) => ({ id: i + 1 }));
 
-/** Ids of the first `count` nodes that the shard meets. */
+/** The ids of the shard's first `count` nodes on the ring. */
 function firstNodes(ring: Ring, shard: number, count: number): number[] {
   const met: number[] = [];
   firstOnRing(ring, shard, (index) => met.push(ring.nodes[index]?.id ?? 0) === count);
@@ -19,7 +19,7 @@ test('the ring does not depend on the order in which nodes are listed', () => {
   }
 });
 
-test('the candidates of a shard have each node once', () => {
+test('a shard’s candidates include each node once', () => {
   const ring = buildRing(nodesUpTo(3));
   expect(new Set(firstNodes(ring, 1, 3)).size).toBe(3);
   expect(firstNodes(ring, 1, 5)).toHaveLength(3);
@@ -53,6 +53,6 @@ test('a weight scales the share', () => {
   expect(first / 4000).toBeLessThan(0.82);
 });
 
-test('a node listed twice is refused', () => {
+test('a node listed twice is rejected', () => {
   expect(() => buildRing([{ id: 1 }, { id: 1 }])).toThrow('twice');
 });

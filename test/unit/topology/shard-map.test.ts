@@ -35,7 +35,7 @@ test('is searched by slot, shard and node', () => {
   expect(map.node(9)).toBeNull();
 });
 
-test('contradictions are refused', () => {
+test('contradictions are rejected', () => {
   const nodes = [node(1), node(2), node(3)];
   expect(() => new ShardMap(1, [node(1), node(1)], [])).toThrow('node 1 is listed twice');
   expect(() => new ShardMap(1, nodes, [shard(1, 0, 5), shard(2, 5, 9)])).toThrow('slot 5');

@@ -1,6 +1,7 @@
 /**
- * Goal: the parser gives back what was framed, however the bytes are split, and refuses everything else before it
- * takes memory for it. Method: a stream of small and large frames, whole, byte by byte, and split at every boundary.
+ * Goal: the parser returns what was framed, however the bytes are split, and rejects anything else before allocating
+ * memory for it. Method: a stream of small and large frames, delivered whole, byte by byte, and split at every
+ * boundary.
  */
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { describe, expect, it } from 'vitest';
@@ -21,7 +22,7 @@ function piece(kind: PieceKind, payload: Uint8Array): Uint8Array {
   return target;
 }
 
-/** A parser past its handshake, and what it gave. */
+/** A parser that has completed its handshake, and its output. */
 function openParser(frameBytesMax?: number): {
   parser: FrameParser;
   frames: Uint8Array[];
@@ -96,7 +97,7 @@ describe('FrameParser', () => {
     expect(framedBytes(PIECE_BYTES_MAX)).toBe(PIECE_BYTES_MAX + PIECE_HEADER_BYTES);
   });
 
-  it('E100 refuses any flipped bit', () => {
+  it('E100 rejects any flipped bit', () => {
     const bytes = piece(PieceKind.whole, small);
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const flipped = bytes.slice();
@@ -111,7 +112,7 @@ describe('FrameParser', () => {
     }
   });
 
-  it('E100 refuses an oversized length, before and after the handshake', () => {
+  it('E100 rejects an oversized length, before and after the handshake', () => {
     const header = Uint8Array.of(0xff, 0xff, 0xff, 0xff, PieceKind.whole, 0, 0, 0, 0);
     expect(() => openParser().parser.push(header)).toThrow(/piece of 4294967295 bytes/);
     const shut = new FrameParser(crc32, { onPiece: () => undefined, onFrame: () => true });
@@ -123,13 +124,13 @@ describe('FrameParser', () => {
     );
   });
 
-  it('E100 refuses frames before the handshake, and a handshake after it', () => {
+  it('E100 rejects frames before the handshake, and a handshake after it', () => {
     const shut = new FrameParser(crc32, { onPiece: () => undefined, onFrame: () => true });
     expect(() => shut.push(piece(PieceKind.whole, small))).toThrow(MalformedFrame);
     expect(() => openParser().parser.push(piece(PieceKind.hello, small))).toThrow(MalformedFrame);
   });
 
-  it('E100 refuses pieces without a large frame, and a large frame within another', () => {
+  it('E100 rejects pieces without a large frame, and a large frame within another', () => {
     const [first, more] = cutFrame(new Uint8Array(PIECE_BYTES_MAX + 1), crc32) as [Uint8Array, Uint8Array];
     expect(() => openParser().parser.push(more)).toThrow(MalformedFrame);
     const { parser } = openParser();

@@ -1,4 +1,7 @@
-/** Goal: only the intended peer is accepted, in its latest start, of this cluster, and with a known version. */
+/**
+ * Goal: only the intended peer is accepted. It must be the node's latest start, belong to this cluster and have a known
+ * version.
+ */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, KNOWN_VERSIONS } from '../../../../src/base/index.js';
 import {
@@ -37,20 +40,20 @@ describe('the handshake', () => {
     expect(new HandshakeGuard(two).checkWelcome(1, welcome).kind).toBe('accepted');
   });
 
-  it('E24 refuses another cluster, naming both ids', () => {
+  it('E24 rejects another cluster, naming both ids', () => {
     const verdict = new HandshakeGuard(one).checkHello(helloOf({ ...two, clusterId: 'beta' }));
     expect(verdict).toMatchObject({ kind: 'refused', reason: 'WRONG_CLUSTER' });
     expect(JSON.stringify(verdict)).toMatch(/beta.*alpha/);
   });
 
-  it('E24 refuses a call meant for another node at this address, on both sides', () => {
+  it('E24 rejects a call meant for another node at this address, on both sides', () => {
     expect(new HandshakeGuard(one).checkHello(helloOf(two, 3))).toMatchObject({ reason: 'WRONG_NODE' });
     const guard = new HandshakeGuard(one);
     const welcome = new HandshakeGuard(two).welcome({ kind: 'accepted', isNewStart: true });
     expect(guard.checkWelcome(3, welcome)).toMatchObject({ reason: 'WRONG_NODE' });
   });
 
-  it('E24 refuses an earlier start of a node, whichever side knows the later one', () => {
+  it('E24 rejects an earlier start of a node, whichever side knows the later one', () => {
     const guard = new HandshakeGuard(one);
     const welcome = new HandshakeGuard(two).welcome({ kind: 'accepted', isNewStart: true });
     expect(guard.checkWelcome(2, welcome)).toMatchObject({ kind: 'accepted', isNewStart: true });
@@ -62,7 +65,7 @@ describe('the handshake', () => {
     expect(guard.isCurrent(2, 4)).toBe(false);
   });
 
-  it('E121 refuses two copies of one directory: an equal boot number with another nonce', () => {
+  it('E121 rejects two copies of one directory: the same boot number with a different nonce', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf(two));
     expect(guard.checkHello(helloOf({ ...two, nonce: 'copy' }))).toMatchObject({
@@ -73,7 +76,7 @@ describe('the handshake', () => {
     });
   });
 
-  it('E121 refuses a start that is old according to the meta group, without any contact with the newer one', () => {
+  it('E121 rejects a start that is old according to the meta group, without any contact with the newer one', () => {
     const guard = new HandshakeGuard(one);
     expect(guard.setRegisteredStart(2, { bootNumber: 6, nonce: 'later' })).toBe(false);
     expect(guard.checkHello(helloOf(two))).toMatchObject({ reason: 'OLD_DATA_DIRECTORY' });
@@ -83,7 +86,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(helloOf({ ...two, bootNumber: 7 })).kind).toBe('accepted');
   });
 
-  it('E121 accepts that of two copies which the meta group has, whichever connected first', () => {
+  it('E121 accepts the copy that the meta group has registered, whichever connected first', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf({ ...two, nonce: 'copy' }));
     expect(guard.setRegisteredStart(2, two)).toBe(true);
@@ -118,7 +121,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(helloOf(two))).toMatchObject({ kind: 'accepted', isNewStart: true });
   });
 
-  it('refuses a removed node with an error of its own, however often it was started since', () => {
+  it('rejects a removed node with a distinct error, however often it has restarted since', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf(two));
     expect(guard.setRegisteredStart(2, 'removed')).toBe(true);
@@ -145,7 +148,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(later)).toMatchObject({ kind: 'accepted', isNewStart: false });
   });
 
-  it('E125 accepts builds that know the version in force, and refuses others on both sides, naming the next step', () => {
+  it('E125 accepts builds that support the current version, and rejects others on both sides, naming the next step', () => {
     const older = (): HandshakeGuard => new HandshakeGuard(two, { min: 1, max: 3 }, 3);
     const newer = new HandshakeGuard(one, { min: 2, max: 4 }, 3);
     expect(newer.checkHello(older().hello('raft', 1))).toMatchObject({ kind: 'accepted' });
@@ -158,7 +161,7 @@ describe('the handshake', () => {
     expect(refused).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     const told = older().checkWelcome(1, newer.welcome(refused));
     expect(told).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
-    // The older side refuses too, whichever side connects.
+    // The older side also rejects the link, whichever side connects.
     const judged = older().checkHello(newer.hello('raft', 2));
     expect(judged).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     const welcome = older().welcome({ kind: 'accepted', isNewStart: true });
@@ -171,7 +174,7 @@ describe('the handshake', () => {
     });
   });
 
-  it('stores nothing of a refused peer', () => {
+  it('stores nothing about a rejected peer', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf(two));
     guard.checkHello(helloOf({ ...two, clusterId: 'beta', bootNumber: 99 }));

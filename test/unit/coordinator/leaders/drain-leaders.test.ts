@@ -1,4 +1,6 @@
-/** The moves of a node that is being drained wait until it leads nothing, but not for leaderships that can't be transferred. */
+/**
+ * A draining node's moves wait until it leads no group, but they don't wait for leaderships that can't be transferred.
+ */
 import { beforeEach, expect, it } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { Coordinator, planToLeave } from '../../../../src/coordinator/index.js';
@@ -16,7 +18,7 @@ function run(ms: number): void {
   for (const endMs = nowMs + ms; nowMs < endMs; nowMs += 250) coordinator.poll(nowMs, () => nowMs);
 }
 
-/** Node 1 leads all groups that it has a replica of, and is to leave. */
+/** Node 1 leads every group that it has a replica of, and is about to leave. */
 function drain(state: MetaState, kind: 'drain' | 'remove' = 'drain'): void {
   faked = new FakedCoordinatorWorld(state);
   coordinator = new Coordinator(faked.world, faked.metrics);

@@ -21,7 +21,7 @@ function oneGroup(): { hosts: TestHosts; leader: TestNode } {
   return { hosts, leader: hosts.leader(1) };
 }
 
-test('leaderships come back to the preferred replicas, one after the other', () => {
+test('leaderships return to the preferred replicas, one at a time', () => {
   const hosts = new TestHosts(3);
   for (let group = 1; group <= 6; group++) hosts.addGroup(group);
   hosts.start();
@@ -39,7 +39,7 @@ test('leaderships come back to the preferred replicas, one after the other', () 
   expect(terms()).toEqual(before);
 });
 
-test('a preferred replica that is away gets nothing', () => {
+test('a preferred replica that is down gets no leadership', () => {
   const { hosts, leader } = oneGroup();
   const away = (leader.id % 3) + 1;
   hosts.peers.isolate(away);
@@ -50,7 +50,7 @@ test('a preferred replica that is away gets nothing', () => {
   expect(leader.replica(1).raft.term).toBe(term);
 });
 
-test('a node that was just started again gets its leaderships once it has run for a while', () => {
+test('a restarted node gets its leaderships back once it has run for a while', () => {
   const { hosts, leader } = oneGroup();
   const away = (leader.id % 3) + 1;
   hosts.peers.isolate(away);
@@ -63,7 +63,7 @@ test('a node that was just started again gets its leaderships once it has run fo
   hosts.world.until(() => hosts.node(away).replica(1).serves, 'it leads again', 5_000);
 });
 
-test('a preferred replica that does not take the leadership is asked more and more rarely', () => {
+test('a preferred replica that does not take over is retried with increasing delays', () => {
   const { hosts, leader } = oneGroup();
   const preferred = (leader.id % 3) + 1;
   const { raft } = hosts.node(preferred).replica(1);
@@ -120,7 +120,7 @@ test('a node that is being drained transfers several leaderships at a time, each
   expect(terms()).toEqual(before.map((term) => term + 1));
 });
 
-test('E63 a node that is short of disk leads nothing for as long as that lasts, and gets its leaderships back', () => {
+test('E63 a node leads no group while it is low on disk, and gets its leaderships back afterward', () => {
   const hosts = new TestHosts(3);
   const groups = [1, 2, 3];
   for (const group of groups) hosts.addGroup(group);
@@ -141,7 +141,7 @@ test('E63 a node that is short of disk leads nothing for as long as that lasts, 
   hosts.world.until(() => leads(short) === groups.length, 'it leads again', 60_000);
 });
 
-test('E63 when all nodes are short of disk, leaderships stay where they are', () => {
+test('E63 when all nodes are low on disk, leaderships stay where they are', () => {
   const { hosts, leader } = oneGroup();
   hosts.freeBytes = () => -1;
   let asked = 0;

@@ -6,7 +6,7 @@ import { TestHosts } from '../../../support/loop/hosts.js';
 const GROUPS = Array.from({ length: 30 }, (_, i) => i + 1);
 const POLL_MS = 5;
 
-/** Node 1 leads all groups. They sleep, since there are no clients. */
+/** Node 1 leads all groups. They are quiesced, since there are no clients. */
 function ledByOne(): { hosts: TestHosts; one: TestNode } {
   const hosts = new TestHosts(3);
   for (const group of GROUPS) hosts.addGroup(group);
@@ -36,7 +36,7 @@ function transferAll({ world }: TestHosts, node: TestNode): number {
   return node.clock.monoMs() - beginMs;
 }
 
-test('everything that a node leads goes to the others, evenly, many at a time', () => {
+test('a node transfers all of its leaderships evenly to the other nodes, many at a time', () => {
   const { hosts, one } = ledByOne();
   const tookMs = transferAll(hosts, one);
   expect(ledBy(one)).toEqual([]);
@@ -46,11 +46,11 @@ test('everything that a node leads goes to the others, evenly, many at a time', 
     100,
   );
   expect(ledBy(hosts.node(2))).toHaveLength(GROUPS.length / 2);
-  // One after the other would take some ten milliseconds each.
+  // Sequential transfers would take about ten milliseconds each.
   expect(tookMs).toBeLessThan(GROUPS.length * 2);
 });
 
-test('nothing goes to a node that is stopping too, and the node waits for none when all are', () => {
+test('no leadership goes to a node that is also stopping, and the node doesn’t wait if all nodes are', () => {
   const { hosts, one } = ledByOne();
   hosts.stopping.add(2).add(3);
   expect(transferAll(hosts, one)).toBe(0);
@@ -67,7 +67,7 @@ test('another replica is asked when the first one does not take the leadership',
   hosts.world.until(() => ledBy(hosts.node(3)).length === GROUPS.length, 'node 3 leads all', 1000);
 });
 
-test('a node that is stopping gets no leadership back, though it is the preferred one', () => {
+test('a stopping node gets no leadership back, even if it is the preferred leader', () => {
   const { hosts, one } = ledByOne();
   hosts.stopping.add(1);
   transferAll(hosts, one);

@@ -1,4 +1,4 @@
-/** Plans and moves count as begun once the meta group has them, however often it refused them before. */
+/** Plans and moves count as started once the meta group has accepted them, however often it rejected them before. */
 import { expect, it } from 'vitest';
 import { MetricsRegistry, type Counter } from '../../../../src/base/index.js';
 import { Coordinator, type CoordinatorPorts, type Refusal } from '../../../../src/coordinator/index.js';
@@ -8,7 +8,7 @@ import { quietLogger } from '../../../support/loop/world.js';
 
 const NOT_NOW: Refusal = { code: 'OVERLOADED', message: 'not now' };
 
-it('a plan and a move that the meta group refused at first are counted once', () => {
+it('a plan and a move that the meta group rejected at first are counted once', () => {
   const metrics = new MetricsRegistry();
   const count = (name: string): number => {
     const family = metrics.list().find((known) => known.name === name);

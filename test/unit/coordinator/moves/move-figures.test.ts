@@ -1,6 +1,4 @@
-/**
- * Metrics of a plan whose moves run one after the other: the lag and the duration of one are not mistaken for those of another.
- */
+/** Metrics of a plan whose moves run sequentially. One move's lag and duration must not be attributed to another. */
 import { expect, test } from 'vitest';
 import type { GroupId, NodeId } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/coordinator/index.js';
@@ -10,7 +8,7 @@ import { FakedCoordinatorWorld } from '../../../support/loop/coordinator-world.j
 import { makeState } from '../../../support/loop/meta.js';
 
 const POLL_MS = 50;
-/** A lag at which a move can end. */
+/** A lag that is low enough for a move to finish. */
 const LAG = 40;
 
 /** The answer of a group that has the new learner already. */
@@ -27,7 +25,7 @@ function withLearner(faked: FakedCoordinatorWorld, group: GroupId, node: NodeId)
   return { members, isJoint: false, leader: 0, learners: [{ replica, ...progress }], pausedMs: 0 };
 }
 
-test('a move that waits has not begun, and one that is over has no lag', () => {
+test('a waiting move has not started, and a finished move has no lag', () => {
   const faked = new FakedCoordinatorWorld(makeState(4, 8));
   faked.settings = { ...faked.settings, movesPerNodeMax: 1 };
   const coordinator = new Coordinator(faked.world, faked.metrics);

@@ -10,7 +10,7 @@ function learner(sentBytes: number, totalBytes: number, entriesBehind: number): 
   return { replica: 9, sentBytes, totalBytes, entriesBehind } as CatchUp;
 }
 
-test('the remaining time is that of the snapshot, then that of the log', () => {
+test('the remaining time is estimated from the snapshot first, and then from the log', () => {
   const progress = new MoveProgress();
   progress.note([learner(0, 1000, 500)], MOVE, 1_000);
   expect(progress.leftMs).toBe(0);

@@ -63,7 +63,7 @@ describe('a move', () => {
     expect(beginning(move('planned', { add: [] }), members)).toMatchObject({ to: 'switching', replicas: [] });
   });
 
-  it('asks the group before it decides anything', () => {
+  it('queries the group before it decides anything', () => {
     for (const phase of ['adding', 'catching_up', 'switching', 'aborting'] as const)
       expect(nextStep(move(phase), facts(null))).toMatchObject({ kind: 'order', action: 'observe' });
     for (const phase of ['planned', 'done', 'aborted'] as const)
@@ -102,7 +102,7 @@ describe('a move', () => {
     });
   });
 
-  it('waits until the learner is close behind', () => {
+  it('waits until the learner has nearly caught up', () => {
     const far = seen(withLearner, {
       learners: [catchingUp({ entriesBehind: 65 })],
     });
@@ -118,7 +118,7 @@ describe('a move', () => {
     expect(nextStep(stays, facts(seen(withLearner)))).toMatchObject({ to: 'done' });
   });
 
-  it('changes voters in one step, after the leadership of a replica to remove was transferred', () => {
+  it('changes voters in one step, after transferring leadership away from a replica that will be removed', () => {
     const change = { action: 'change', promote: [4], remove: [1] };
     expect(nextStep(move('switching'), facts(seen(withLearner)))).toMatchObject(change);
     expect(nextStep(move('switching'), facts(seen(withLearner, { leader: 1 })))).toMatchObject({
@@ -139,7 +139,7 @@ describe('a move', () => {
     expect(nextStep(move('switching'), facts(single))).toMatchObject(change);
   });
 
-  it('is not over before the meta group has heard of the change', () => {
+  it('is not finished until the meta group knows about the change', () => {
     const after = seen([
       [2, 2],
       [3, 3],
@@ -194,7 +194,7 @@ describe('a move', () => {
     expect(step).toMatchObject({ kind: 'advance', to: 'aborting', note: expect.stringContaining('node 4') });
   });
 
-  it('is aborted with the reason when its target refuses the data', () => {
+  it('is aborted with the reason when its target rejects the data', () => {
     const refusal = 'no room for 9 bytes';
     const full = seen(withLearner, { learners: [catchingUp({ isReplicating: false, refusal })] });
     expect(nextStep(move('catching_up'), facts(full))).toMatchObject({

@@ -1,4 +1,4 @@
-/** Moves that wait to begin, and what may happen to their nodes in that time. */
+/** Moves that are waiting to start, and what may happen to their nodes in the meantime. */
 import { expect, it } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/coordinator/index.js';
@@ -15,7 +15,7 @@ const NOBODY: OrderResponse = {
   pausedMs: 0,
 };
 
-/** Groups don't answer: moves that have begun don't end, and the others wait for them. */
+/** Groups don't respond, so started moves never finish, and the other moves wait for them. */
 function makeWorld(state: MetaState): { faked: FakedCoordinatorWorld; pollUntil: (ms: number) => void } {
   const faked = new FakedCoordinatorWorld(state);
   faked.settings = { ...faked.settings, movesPerNodeMax: 1 };
@@ -75,7 +75,7 @@ it('a move whose target is drained before it began is aborted as well', () => {
   });
 });
 
-it('a repair continues on another node when its target dies, while other moves of the plan go on', () => {
+it('a repair continues on another node when its target dies, while the plan’s other moves keep running', () => {
   const { faked, pollUntil } = makeWorld(makeState(5, 10));
   faked.settings = { ...faked.settings, repairAfterMs: 1000 };
   faked.answer = () => ({ code: 'UNAVAILABLE', message: 'not now' });
@@ -114,7 +114,7 @@ it('a replica is removed without a successor only when the others have a live qu
   expect(faked.moves(2)[0]?.phase).toBe('switching');
 });
 
-it('moves that are being begun count towards the limit of a node', () => {
+it('moves that are starting count toward a node’s limit', () => {
   const { faked, pollUntil } = makeWorld(makeState(4));
   faked.begin({ kind: 'repair', moves: movesOff(faked.state) });
   const held: (() => void)[] = [];
@@ -127,7 +127,7 @@ it('moves that are being begun count towards the limit of a node', () => {
   expect(held).toEqual([]);
 });
 
-it('a node that refused the data of a shard gets no replicas for a while', () => {
+it('a node that rejected a shard’s data gets no replicas for a while', () => {
   const { faked, pollUntil } = makeWorld(makeState(5, 20));
   faked.settings = { ...faked.settings, repairAfterMs: 1000 };
   const openMoves = (): Move[] =>

@@ -1,4 +1,4 @@
-/** Administrators' requests: moves by hand, and failure domains. */
+/** Administrators' requests: manual moves and failure domains. */
 import { expect, test } from 'vitest';
 
 import { planToMigrate } from '../../../../src/coordinator/index.js';
@@ -27,7 +27,7 @@ function refusal(state: MetaState, from: number): string {
   return 'refusal' in granted ? granted.refusal.message : '';
 }
 
-test('a move by hand that would put two replicas on one host is refused', () => {
+test('a manual move that would put two replicas on one host is rejected', () => {
   const state = labelled(
     ['zone=a', 'host=1'],
     ['zone=a', 'host=2'],
@@ -40,7 +40,7 @@ test('a move by hand that would put two replicas on one host is refused', () => 
   expect(refusal(state, 1)).toBe('');
 });
 
-test('a move by hand that would put two replicas into one zone is refused, and hosts in different zones are different', () => {
+test('a manual move that would put two replicas in one zone is rejected, and hosts in different zones count as different', () => {
   const state = labelled(
     ['zone=a', 'host=1'],
     ['zone=b', 'host=1'],
@@ -58,7 +58,7 @@ test('a move by hand that would put two replicas into one zone is refused, and h
   expect(refusal(other, 2)).toBe('');
 });
 
-test('where two replicas share a failure domain already, labels are no reason to refuse', () => {
+test('labels do not block a move if two replicas already share a failure domain', () => {
   const crowded = labelled(['zone=a'], ['zone=a'], ['zone=a'], ['zone=a']);
   expect(refusal(crowded, 1)).toBe('');
   expect(refusal(labelled(), 1)).toBe('');

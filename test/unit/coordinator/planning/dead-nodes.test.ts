@@ -1,4 +1,4 @@
-/** Which nodes count as dead: none that only the coordinator does not hear, and none before the time limit. */
+/** Which nodes count as dead. A node doesn't if only the coordinator can't reach it, or before the time limit. */
 import { expect, test } from 'vitest';
 
 import { DeadNodes, flappingNodes } from '../../../../src/coordinator/planning/absent-nodes.js';
@@ -7,7 +7,7 @@ import { makeState } from '../../../support/loop/meta.js';
 const AFTER_MS = 1000;
 const HOUR_MS = 3_600_000;
 
-/** `deaf`: nodes that say that they don't hear node 5. Node 1 coordinates. */
+/** `deaf` lists the nodes that report that they can't reach node 5. Node 1 is the coordinator. */
 function isGivenUp(deaf: readonly number[], dead: readonly number[] = [5], afterMs = AFTER_MS): boolean {
   const settings = {
     movesPerNodeMax: 1,
@@ -28,14 +28,14 @@ function isGivenUp(deaf: readonly number[], dead: readonly number[] = [5], after
   return absence.isGivenUp(5, afterMs);
 }
 
-test('a node counts as dead once most other nodes have not heard it for long enough', () => {
+test('a node counts as dead once most other nodes have been unable to reach it for long enough', () => {
   expect(isGivenUp([1, 2, 3, 4])).toBe(true);
   expect(isGivenUp([1, 2, 3])).toBe(true);
   expect(isGivenUp([1, 2, 3, 4], [5], AFTER_MS - 1)).toBe(false);
   expect(isGivenUp([1, 2, 3, 4], [])).toBe(false);
 });
 
-test('a node that half of the others hear does not count as dead, nor one without any report', () => {
+test('a node does not count as dead if half of the others can reach it, or if there are no reports', () => {
   expect(isGivenUp([1, 2])).toBe(false);
   expect(isGivenUp([1])).toBe(false);
   expect(isGivenUp([])).toBe(false);

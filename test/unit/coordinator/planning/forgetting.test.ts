@@ -15,7 +15,7 @@ function withJoined(...instances: number[]): MetaState {
   }, makeState(3));
 }
 
-/** The nodes that remain after the coordinator has polled often enough, when nodes have been away for so long. */
+/** The nodes that remain after the coordinator has polled often enough, given how long each node has been down. */
 function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): number[] {
   let state = before;
   const propose = (command: Uint8Array, done: (refusal: null, plan: number) => void): void => {
@@ -28,7 +28,7 @@ function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): nu
   return state.nodes.map(({ id }) => id);
 }
 
-test('E144 nodes that were replaced at their address are forgotten after minutes, others after a day, and none that holds something', () => {
+test('E144 nodes replaced at their address are forgotten after minutes, others after a day, and nodes with replicas never', () => {
   const state = withJoined(8, 8, 8, 9);
   const minutes = (count: number): Record<number, number> =>
     Object.fromEntries([2, 3, 4, 5, 6, 7].map((node) => [node, count * MINUTE_MS]));

@@ -22,7 +22,7 @@ function withLabels(state: MetaState, ...labels: string[]): MetaState {
   return { ...state, profiles };
 }
 
-/** The hand-overs, or the refusal as text. */
+/** Returns the hand-overs, or the rejection as text. */
 function decide(state: MetaState, request: object, ...down: number[]) {
   const whole = {
     action: 'split',

@@ -42,7 +42,7 @@ describe('E124 a shard', () => {
     expect(JSON.stringify(alone)).toMatch(/^(?!.*transaction).*are lost/);
   });
 
-  it('does not while a quorum answers, or there is a leader', () => {
+  it('is not recovered while a quorum responds or it has a leader', () => {
     expect(ask(A, { [A]: report(), [B]: report() })).toMatch(/has not lost its majority: replica/);
     expect(ask(A, { [A]: report(), [B]: report({ isLeading: true }) })).toMatch(/not lost/);
   });
@@ -56,7 +56,7 @@ describe('E124 a shard', () => {
     expect(ask(A, { [A]: joint, [B]: report() })).toMatch(/^recover shard \d+ from/);
   });
 
-  it('is refused for an unknown replica or shard', () => {
+  it('is not recovered if the replica or shard is unknown', () => {
     expect(ask(77, { [B]: report() })).toMatch(
       new RegExp(`no replica 77; responding replicas: replica ${B} on`),
     );
@@ -87,7 +87,7 @@ describe('the steps of a recovery', () => {
   const next = (phase: MovePhase, known = members, isAborting = false) =>
     nextOfRecovery(move(phase), known, { ...facts, isAborting, isAlive: () => true });
 
-  it('order the successor until the meta group knows it', () => {
+  it('request the successor until the meta group knows about it', () => {
     expect(beginningOfRecovery(members, 0)).toMatchObject({ to: 'switching', replicas: [1003] });
     expect(next('switching')).toEqual({ kind: 'create_successor', placement, from: 1, version: 51 });
     const known = { ...members, replicas: [{ replica: 1003, node: 1, isLearner: false }] };

@@ -1,4 +1,4 @@
-/** The voters of the meta group that the coordinator plans: a majority of them survives the loss of one node. */
+/** The coordinator plans the meta group's voters so that a majority survives the loss of one node. */
 import { describe, expect, it } from 'vitest';
 import { must, type NodeId } from '../../../../src/base/index.js';
 import { neededPlans } from '../../../../src/coordinator/planning/planner.js';
@@ -48,7 +48,7 @@ function wanted({ nodes, voters, copies = [], down = [], zones = '' }: Cluster):
     .join(' ');
 }
 
-it('E62 a suspect replica and its successor count as one, so that no sound replica is removed', () => {
+it('E62 a suspect replica and its successor count as one, so that no healthy replica is removed', () => {
   const state = makeState(5, 8);
   const inExchange = <T extends GroupMembers>(members: T, placement: number): T => {
     const successor = { ...must(members.replicas[placement], 'a replica'), replica: members.highestId + 1 };
@@ -96,7 +96,7 @@ describe('the meta group', () => {
     expect(wanted({ nodes: ['up', 'up'], voters: [1], copies: [2], down: [2] })).toBe('');
   });
 
-  it('E142 has as many voters as survive the loss of a zone, and one in each where there are three', () => {
+  it('E142 has enough voters to survive the loss of a zone, and one in each zone if there are three', () => {
     const five = ['up', 'up', 'up', 'up', 'up'] as const;
     expect(wanted({ nodes: five, zones: 'aaabc', voters: [1, 2, 3] })).toMatch(/^\+4 \+5 -[123] -[123]$/);
     expect(wanted({ nodes: five, zones: 'aaabc', voters: [1, 2, 3, 4, 5] })).toMatch(/^-[123] -[123]$/);
@@ -109,7 +109,7 @@ describe('the meta group', () => {
     );
   });
 
-  it('gets another voter when one leaves, also on the node that has the learner', () => {
+  it('gets another voter when one leaves, even on the node that has the learner', () => {
     const cluster = { nodes: ['draining', 'up', 'up'], voters: [1] } as const;
     expect(wanted(cluster)).toBe('+3 -1');
     expect(wanted({ ...cluster, copies: [2] })).toBe('+3 -1');

@@ -58,7 +58,7 @@ it.each([
   expect(decide([halted(), halted(), third], [2])).toBe('abandons 1');
 });
 
-it('a majority of the voters can not be given up', () => {
+it('a majority of the voters cannot be given up', () => {
   expect(decide([halted(), null, null], [1, 2])).toContain('a majority');
 });
 

@@ -1,6 +1,6 @@
 /**
- * The next step to replace a suspect replica, which depends on the configuration alone; and how often a sleeping group is
- * asked.
+ * The next step in replacing a suspect replica, which depends only on the configuration, and how often a quiesced group
+ * is queried.
  */
 import { expect, test } from 'vitest';
 import {
@@ -67,7 +67,7 @@ test('a suspect learner is replaced in one change, or only removed when its succ
   expect(nextStep(during, 3)).toEqual({ expectedVersion: 2, addLearners: [], remove: [3] });
 });
 
-test('E111 a group sleeps while the successor’s node is down, although the exchange is not finished', () => {
+test('E111 a group quiesces while the successor’s node is down, although the exchange is not finished', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();

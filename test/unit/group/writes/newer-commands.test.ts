@@ -29,7 +29,7 @@ function transaction(...commands: Uint8Array[]): Uint8Array {
   return w.take();
 }
 
-it('a command is too new below the cluster version that introduced it, also in a transaction', () => {
+it('a command is too new below the cluster version that introduced it, even in a transaction', () => {
   const { clusterVersion } = commandNamed('set');
   for (const request of [SET, transaction(SET)]) {
     expect(versionErrorOf(request, 0, request.length, clusterVersion)).toBeNull();

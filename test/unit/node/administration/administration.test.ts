@@ -1,6 +1,6 @@
 /**
- * Goal: the node that coordinates answers administrators' calls, and every other node passes them on to it, once.
- * Method: the real state machine of the meta group, which applies each command at once.
+ * Goal: the coordinator handles administrators' calls, and every other node forwards them to it once.
+ * Method: the meta group's real state machine, which applies each command immediately.
  */
 import { expect, it } from 'vitest';
 import { ByteWriter, MetricsRegistry, type NodeId } from '../../../../src/base/index.js';
@@ -26,7 +26,7 @@ import { quietLogger } from '../../../support/loop/world.js';
 const SHARD_BYTES = 6000;
 const BYTES_PER_SECOND = 1000;
 
-/** Node 1, which coordinates unless told otherwise. */
+/** Node 1, which is the coordinator by default. */
 class World {
   readonly down = new Set<NodeId>();
   /** Calls to other nodes, and how they fail. */
@@ -151,7 +151,7 @@ it('a removal replaces a drain, and when it is aborted no plan to empty the node
   expect([world.stateOf(3), ...world.plans]).toEqual(['up', 'drain aborting', 'remove aborting']);
 });
 
-it('a drain of a node that is being removed is refused', () => {
+it('draining a node that is being removed is rejected', () => {
   const world = new World(makeState(4));
   world.ask({ action: 'remove', node: 3 });
   expect(world.ask({ action: 'drain', node: 3 })).toMatch(/^node 3 is being removed by plan 1; /);
@@ -159,7 +159,7 @@ it('a drain of a node that is being removed is refused', () => {
   expect(world.plans).toEqual(['remove running']);
 });
 
-it('a drain is refused while an earlier drain of the node is being aborted', () => {
+it('a drain is rejected while an earlier drain of the node is being aborted', () => {
   const world = new World(makeState(4));
   world.ask({ action: 'drain', node: 3 });
   world.ask({ action: 'undrain', node: 3 });
@@ -194,7 +194,7 @@ it('a rebalance names the problems that it can’t solve', () => {
   });
 });
 
-it('a dry run tells the bytes, and the time that they take at the sender’s limit', () => {
+it('a dry run reports the bytes to move, and how long they take at the sender’s rate limit', () => {
   const world = new World(makeState(4));
   const { plan } = world.ask({ action: 'drain', node: 3 }, true) as ManageResponse;
   const shards = plan?.moves.filter(({ group }) => group !== 0) ?? [];
@@ -207,7 +207,7 @@ it('a dry run tells the bytes, and the time that they take at the sender’s lim
 
 const DRAIN: ManageRequest = { action: 'drain', node: 3, dryRun: false, forwarded: false };
 
-it('a node that does not coordinate passes a call on to the one that does, once', () => {
+it('a node that is not the coordinator forwards a call to the coordinator, once', () => {
   const state = makeState(4);
   const world = new World(state, 2);
   const [, second] = state.nodes;
@@ -221,7 +221,7 @@ it('a node that does not coordinate passes a call on to the one that does, once'
   expect(world.calls).toHaveLength(2);
 });
 
-it('E129 a lost answer is told apart from a call that was never made, and from a question that changes nothing', () => {
+it('E129 a lost reply is distinguished from a call that was never sent, and from a read-only query', () => {
   const world = new World(makeState(4), 2);
   const lost: ControlFailure = { code: 'OUTCOME_UNKNOWN', message: 'the connection broke' };
   world.failure = lost;
@@ -231,7 +231,7 @@ it('E129 a lost answer is told apart from a call that was never made, and from a
   expect(world.manage(DRAIN)).toEqual(world.failure);
 });
 
-it('while no node coordinates the answer says so', () => {
+it('the reply reports when there is no coordinator', () => {
   const world = new World(makeState(4), 0);
   expect(world.manage(DRAIN)).toMatchObject({ code: 'SHARD_LEADER_UNKNOWN' });
   expect(world.calls).toEqual([]);

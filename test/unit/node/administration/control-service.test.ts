@@ -58,7 +58,7 @@ test('status is answered at any time', () => {
   expect(service({ self: null }).ask('status', {})).toEqual(STATUS);
 });
 
-test('while the node opens its directory it says that it is starting', () => {
+test('a node reports that it is starting while it opens its directory', () => {
   for (const context of [{ self: null }, {}]) {
     const { ask } = service(context);
     expect(ask('hello', HELLO)).toMatchObject({ code: 'UNAVAILABLE' });
@@ -67,7 +67,7 @@ test('while the node opens its directory it says that it is starting', () => {
   }
 });
 
-test('a server without a cluster answers hello, init and found, and refuses a join', () => {
+test('a server without a cluster answers hello, init and found, and rejects a join', () => {
   const calls: string[] = [];
   const uninitializedNode = {
     onHello: () => {
@@ -91,7 +91,7 @@ test('a server without a cluster answers hello, init and found, and refuses a jo
   expect(calls).toEqual(['hello', 'init', 'found']);
 });
 
-test('E118 a member refuses another init, naming its cluster', () => {
+test('E118 a member rejects another init, naming its cluster', () => {
   const answer = service({ clusterNode: memberOf() }).ask('init', INIT);
   expect(answer).toMatchObject({ code: 'ALREADY_INITIALISED' });
   expect(JSON.stringify(answer)).toContain('cluster-a');
@@ -116,7 +116,7 @@ test('E48 a member accepts the genesis of its own cluster again, and no claim or
   expect(JSON.stringify(claimed)).toContain('cluster-a');
 });
 
-test('E100 a caller with an address that can’t be dialled is refused, and nothing of it is stored', () => {
+test('E100 a caller with an address that can’t be dialed is rejected, and nothing about it is stored', () => {
   const { ask } = service({ clusterNode: memberOf() });
   const good = makeInstance(9);
   for (const peer of ['', 'x', 'host', 'host:99999', 'a b:1']) {

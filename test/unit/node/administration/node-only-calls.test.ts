@@ -1,4 +1,4 @@
-/** Which control calls the port for clients accepts. */
+/** Which control calls the client port accepts. */
 import { expect, test } from 'vitest';
 import { FIRST_CLUSTER_VERSION } from '../../../../src/base/index.js';
 import { atClientsPort, NODE_ONLY_CALLS } from '../../../../src/node/administration/call-filters.js';
@@ -20,12 +20,12 @@ function call(method: ControlMethod, request: object): unknown {
   return answer;
 }
 
-test('E130 calls of nodes are refused, and other answers omit the state of the cluster', () => {
+test('E130 node-only calls are rejected, and other replies omit the cluster’s state', () => {
   for (const method of NODE_ONLY_CALLS) expect(call(method, {})).toMatchObject({ code: 'REFUSED' });
   expect(call('config', {})).toEqual({ state: new Uint8Array(0) });
 });
 
-test('E125 a build of an older format that says hello is told to export and import', () => {
+test('E125 a hello from a build with an older format gets a reply that suggests export and import', () => {
   const from = makeInstance(7);
   expect(call('hello', { from, clusterId: '' })).toMatchObject({ clusterId: 'c', self: { instanceId: '' } });
   const old = { ...from, versions: { min: 1, max: FIRST_CLUSTER_VERSION - 1 } };

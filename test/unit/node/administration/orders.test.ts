@@ -1,5 +1,6 @@
 /**
- * Orders of the coordinator: which ones a node executes, what it answers for groups that others lead, and which term it stores.
+ * The coordinator's orders: which ones a node executes, how it replies for groups led elsewhere, and which term it
+ * stores.
  */
 import { expect, it } from 'vitest';
 import { MetricsRegistry, type Counter } from '../../../../src/base/index.js';
@@ -76,7 +77,7 @@ class World {
     });
   }
 
-  /** Refused orders by reason. */
+  /** Rejected orders by reason. */
   fenced(): Record<string, number> {
     const cells = this.metrics.list().flatMap((family) => family.cells);
     return Object.fromEntries(cells.map(({ labels, cell }) => [labels['kind'], (cell as Counter).value]));
@@ -91,7 +92,7 @@ class World {
   }
 }
 
-it('E78 a coordinator of an earlier term is refused, also after a restart', () => {
+it('E78 a coordinator from an earlier term is rejected, even after a restart', () => {
   const world = new World(8);
   expect(world.ask()).toBe('STALE_COORDINATOR');
   expect(world.fenced()).toEqual({ stale_coordinator: 1 });
@@ -123,7 +124,7 @@ it('no replica becomes a voter on a node that is stopping or down, since the rep
   world.replica.serves = true;
   const promote = (id: number): unknown => world.ask({ action: 'change', promote: [id] });
   expect([promote(5), promote(6)]).toEqual(['TARGET_TOO_SLOW', 'TARGET_TOO_SLOW']);
-  expect(promote(4)).toBe('REFUSED'); // refused by the Raft core, which was asked
+  expect(promote(4)).toBe('REFUSED'); // the order reached the Raft core, which rejected it
 });
 
 it('the leader is exchanged only for a learner that applies the log, and only for the current coordinator', () => {
@@ -139,7 +140,7 @@ it('the leader is exchanged only for a learner that applies the log, and only fo
   expect(exchange(9)).toBe('STALE_COORDINATOR');
 });
 
-it('a change that expects another configuration is counted as fenced, other refusals are not', () => {
+it('a change that expects another configuration is counted as fenced, but other rejections are not', () => {
   const world = new World(7);
   world.replica.serves = true;
   expect(world.ask({ action: 'add' })).toBe('REFUSED');
@@ -149,7 +150,7 @@ it('a change that expects another configuration is counted as fenced, other refu
   expect(world.fenced()).toEqual({ wrong_configuration_version: 1 });
 });
 
-it('a leader transfer that failed says whether writes paused for it', () => {
+it('a failed leader transfer reports whether it paused writes', () => {
   const world = new World(7);
   world.replica.serves = true;
   expect(world.ask({ action: 'transfer_leader' })).toBe('UNAVAILABLE');
@@ -159,7 +160,7 @@ it('a leader transfer that failed says whether writes paused for it', () => {
   expect(world.ask({ action: 'transfer_leader' })).toBe('UNAVAILABLE');
 });
 
-it('a leader transfer of a move that is over costs no pause: it expects an earlier configuration', () => {
+it('a finished move’s leader transfer causes no pause, because it expects an earlier configuration', () => {
   const world = new World(7);
   world.replica.serves = true;
   world.transfer.hasPaused = true;

@@ -83,7 +83,7 @@ test('E156 a server without a cluster names the --join addresses that don’t an
   expect(server.problems.list()).toEqual([]);
 });
 
-test('E153 a member calls its --join addresses until it hears all members', () => {
+test('E153 a member calls its --join addresses until it is in contact with all members', () => {
   const world = new Addresses();
   const { addresses, ...rest } = makeInstance(2);
   const moved: Instance = {
@@ -99,14 +99,14 @@ test('E153 a member calls its --join addresses until it hears all members', () =
   facts.hasMetaLeader = true;
   world.asked.length = 0;
   poll(4000);
-  expect(world.asked).toEqual(['new:7600', 'gone:7600', 'new:7600', 'gone:7600']); // a node may be gone for good
+  expect(world.asked).toEqual(['new:7600', 'gone:7600', 'new:7600', 'gone:7600']); // a node may be gone permanently
   facts.unheard = [];
   world.asked.length = 0;
   poll(4000);
   expect([world.asked, world.problems.list()]).toEqual([[], []]);
 });
 
-test('a member ends when a --join address belongs to another cluster at the start, and not later', () => {
+test('a member exits if a --join address belongs to another cluster at startup, but not later', () => {
   const world = new Addresses();
   const { seeds, ends, poll, learnt } = seedsOf(world, ['b:7600']);
   poll(1000);

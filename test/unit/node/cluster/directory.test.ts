@@ -1,4 +1,7 @@
-/** Which leader a node names: its own replicas count first, then hints, and itself only once it serves. */
+/**
+ * Which leader a node reports. Local replicas take precedence over hints, and the node names itself only once it
+ * serves.
+ */
 import { beforeEach, expect, test } from 'vitest';
 import { Directory, type DirectoryDeps } from '../../../../src/node/cluster/directory.js';
 import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
@@ -46,7 +49,7 @@ test('takes the map and the cluster id from the cluster view', () => {
   expect(directory.map()).toBe(view.map);
 });
 
-test('without a replica here the leader hint counts, unless it names this node', () => {
+test('without a local replica the leader hint is used, unless it names this node', () => {
   expect(directory.leaderOf(1)).toBe(0);
   expect(directory.leaderTermOf(1)).toBe(0);
   view.hints.update(1, 5, 1, 3);
@@ -57,7 +60,7 @@ test('without a replica here the leader hint counts, unless it names this node',
   expect(directory.leaderTermOf(1)).toBe(0);
 });
 
-test('a leadership won here counts once the replica serves', () => {
+test('a local leadership counts once the replica serves', () => {
   const own = replica(1, 7);
   view.hints.update(1, 7, 1, 1);
   expect(directory.leaderOf(1)).toBe(0);
@@ -66,12 +69,12 @@ test('a leadership won here counts once the replica serves', () => {
   expect(directory.leaderTermOf(1)).toBe(7);
 });
 
-test('the leader of a replica here counts more than a hint, and a hint of an earlier term is ignored', () => {
+test('a local replica’s leader takes precedence over a hint, and a hint from an earlier term is ignored', () => {
   const own = replica(2, 7);
   view.hints.update(1, 6, 1, 3);
   expect(directory.leaderOf(1)).toBe(2);
   expect(directory.leaderTermOf(1)).toBe(7);
-  own.leaderNode = 0; // an election of term 7 is on
+  own.leaderNode = 0; // the election for term 7 is in progress
   expect(directory.leaderOf(1)).toBe(0);
   view.hints.update(1, 7, 1, 3);
   expect(directory.leaderOf(1)).toBe(3);
@@ -91,7 +94,7 @@ test('changes in one turn of the event loop cause one call, in the next turn', (
   expect(told).toBe(2);
 });
 
-test('listeners are called again when a new leader here begins to serve', () => {
+test('listeners are called again when a new local leader begins to serve', () => {
   let told = 0;
   directory.onChange(() => told++);
   const own = replica(1, 7);

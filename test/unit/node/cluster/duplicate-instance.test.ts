@@ -33,11 +33,11 @@ function refusalOf(start: Instance, running: Instance | null, self = startOf(1, 
   return refusal === null ? null : refusal.code;
 }
 
-test('E121 a later start is refused while the start that the meta group knows still answers', () => {
+test('E121 a later start is rejected while the start that the meta group knows still responds', () => {
   expect(refusalOf(startOf(2, 6), startOf(2, 5))).toBe('OLD_DATA_DIRECTORY');
 });
 
-test('a restart is accepted: at the old address the new start answers, or another node, or none', () => {
+test('a restart is accepted if the old address is answered by the new start, by another node or not at all', () => {
   const restart = startOf(2, 6);
   for (const running of [restart, null, startOf(3, 1)]) expect(refusalOf(restart, running)).toBe(null);
 });
@@ -47,6 +47,6 @@ test('no node is called for a known start, nor for an unknown node', () => {
   expect(refusalOf(startOf(9, 1), startOf(2, 5))).toBe(null);
 });
 
-test('E121 the leader of the meta group refuses a copy of itself', () => {
+test('E121 the meta group’s leader rejects a copy of itself', () => {
   expect(refusalOf(startOf(2, 6), null, startOf(2, 5))).toBe('OLD_DATA_DIRECTORY');
 });

@@ -1,4 +1,4 @@
-/** Changes of the meta group's state that another node has to make, and what the caller learns when the answer is lost. */
+/** Meta group changes that another node has to make, and what the caller learns when the reply is lost. */
 import { expect, it } from 'vitest';
 import { ERROR_REASONS } from '../../../../src/base/index.js';
 import { encodeMetaState } from '../../../../src/meta/index.js';
@@ -19,7 +19,7 @@ const STATE = makeState(3);
 const SET: ConfigRequest = { action: 'set', name: 'rebalance', value: 'manual' };
 const GET: ConfigRequest = { action: 'get', name: 'rebalance', value: '' };
 
-/** Asks node 1 of three, where node 2 leads the meta group and answers like this. */
+/** Sends a request to node 1 of three. Node 2 leads the meta group and gives the specified reply. */
 function ask(
   request: ConfigRequest,
   failure: ControlFailure | null,
@@ -38,7 +38,7 @@ function ask(
   return answers[0] as ConfigResponse | ControlFailure;
 }
 
-it('E129 a change of settings whose answer was lost is never called certainly not applied', () => {
+it('E129 a settings change whose reply was lost is never reported as definitely not applied', () => {
   const lost: ControlFailure = { code: 'OUTCOME_UNKNOWN', message: 'no answer in time', isTimeout: true };
   const answers = [ask(SET, lost, null), ask(SET, null, { state: new Uint8Array([255, 1]) })];
   for (const answer of answers) {
@@ -47,17 +47,17 @@ it('E129 a change of settings whose answer was lost is never called certainly no
   }
 });
 
-it('a question whose answer was lost can be asked again: it changed nothing', () => {
+it('a query whose reply was lost can be retried, because it changed nothing', () => {
   const lost: ControlFailure = { code: 'OUTCOME_UNKNOWN', message: 'no answer in time', isTimeout: true };
   expect(ask(GET, lost, null)).toMatchObject({ code: 'UNAVAILABLE' });
 });
 
-it('a refusal of the leader is passed on as it is', () => {
+it('the leader’s rejection is passed on unchanged', () => {
   const refusal: ControlFailure = { code: 'NOT_LEADER', message: 'the meta group rejected the command' };
   expect(ask(SET, refusal, null)).toEqual(refusal);
 });
 
-it('an answer has the settings as they are after the change', () => {
+it('a reply contains the settings after the change', () => {
   const answer = ask(SET, null, { settings: [], state: encodeMetaState(STATE) });
   expect(answer).toMatchObject({ settings: [{ name: 'rebalance', isDefault: true }] });
 });

@@ -31,7 +31,7 @@ test('links get the addresses and last starts of all other nodes', () => {
   expect(told).toEqual(['2 at 127.0.0.1:7652', '3 at 127.0.0.1:7653', '2 start 1', '3 start 1']);
 });
 
-test('a removed node gets gossip for a while, and is then refused for good', () => {
+test('a removed node gets gossip for a while, and is then rejected permanently', () => {
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   book.onMap(withThird('removed'), 1000);
@@ -44,7 +44,7 @@ test('a removed node gets gossip for a while, and is then refused for good', () 
   expect(told.filter((fact) => fact.startsWith('3'))).toEqual(['3 at ', '3 removed']);
 });
 
-test('a node that was removed before this one started is refused from the beginning', () => {
+test('a node that was removed before this one started is rejected from the beginning', () => {
   const { book, told } = bookOf();
   book.onMap(withThird('removed'), 0);
   expect(book.nodes()).toEqual([2]);
@@ -98,7 +98,7 @@ test('E153 once the meta group has the later start, nothing more is passed on', 
   expect(told).toContain('2 at 10.0.0.2:9150');
 });
 
-test('E154 a node that answered at another one’s address is called there until it tells its address', () => {
+test('E154 a node that answered at another node’s address is called there until it reports its own address', () => {
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   told.length = 0;
@@ -111,7 +111,7 @@ test('E154 a node that answered at another one’s address is called there until
   expect([told.at(-1), book.changedAddresses()]).toEqual(['3 at 10.0.0.3:9050', [elsewhere(3, 2)]]);
 });
 
-test('E153 a node tells others where it is for as long as the meta group’s state says otherwise', () => {
+test('E153 a node announces its address for as long as the meta group’s state has a different one', () => {
   const { addresses } = elsewhere(1, 2);
   const book = new PeerBook(
     { node: 1, bootNumber: 2, addresses },

@@ -10,7 +10,7 @@ import { quietLogger } from '../../../support/loop/world.js';
 
 type Answer = Parameters<MetaClient['register']>[2];
 
-/** Node 2 of three. The meta group answers when the test says so. */
+/** Node 2 of three. The test controls when the meta group replies. */
 function world(
   changes: Partial<Instance['profile']> = {},
   state: MetaState = makeState(3),
@@ -45,7 +45,7 @@ test('a start that the meta group has is not registered again', () => {
   expect(asked).toEqual([]);
 });
 
-test('a new start is registered at one known address after the other until the meta group has it', () => {
+test('a new start tries each known address in turn until the meta group has registered it', () => {
   const { start, asked, refuse, accept } = world({ bootNumber: 2 });
   for (let i = 0; i < 3; i++) {
     start.poll();
@@ -59,7 +59,7 @@ test('a new start is registered at one known address after the other until the m
   expect(asked).toHaveLength(4);
 });
 
-test('E121 a refusal of the meta group for good ends the process, an address of another cluster does not', () => {
+test('E121 a permanent rejection by the meta group stops the process, but another cluster’s address does not', () => {
   const { start, ends, refuse } = world({ bootNumber: 2 });
   start.poll();
   refuse('WRONG_CLUSTER');
@@ -69,7 +69,7 @@ test('E121 a refusal of the meta group for good ends the process, an address of 
   expect(ends).toMatchObject([{ refusal: { code: 'OLD_DATA_DIRECTORY' }, wasMember: false }]);
 });
 
-test('a refused link makes the node ask the meta group, and nothing else', () => {
+test('a rejected link only makes the node query the meta group', () => {
   const { start, asked, ends, accept } = world();
   start.poll();
   start.onRefusedByPeer('UNAVAILABLE');
@@ -82,7 +82,7 @@ test('a refused link makes the node ask the meta group, and nothing else', () =>
   expect([asked.length, ends]).toEqual([1, []]);
 });
 
-test('a node that sees itself removed ends, and knows whether it was a member before', () => {
+test('a node that finds itself removed exits, and knows whether it was a member before', () => {
   const removed = (state: MetaState): MetaState => ({
     ...state,
     mapVersion: state.mapVersion + 1,
@@ -93,7 +93,7 @@ test('a node that sees itself removed ends, and knows whether it was a member be
   running.view.update(removed(running.view.state));
   running.start.poll();
   expect(running.ends).toMatchObject([{ refusal: { code: 'NODE_REMOVED' }, wasMember: true }]);
-  // It was removed before the meta group had heard of this start. Other nodes had accepted its links.
+  // It was removed before the meta group learned of this start. Other nodes had accepted its links.
   const justStarted = world({ bootNumber: 9 });
   justStarted.start.onAcceptedByPeer();
   justStarted.view.update(removed(justStarted.view.state));
@@ -104,7 +104,7 @@ test('a node that sees itself removed ends, and knows whether it was a member be
   expect(returning.ends).toMatchObject([{ refusal: { code: 'NODE_REMOVED' }, wasMember: false }]);
 });
 
-test('E124 a node that a recovered meta group never heard of ends, and does not register', () => {
+test('E124 a node that is unknown to a recovered meta group exits without registering', () => {
   const state = makeState(3);
   const { view, start, asked, ends } = world({}, state);
   const nodes = state.nodes.filter(({ id }) => id !== 2);
@@ -114,7 +114,7 @@ test('E124 a node that a recovered meta group never heard of ends, and does not 
   expect(ends[0]?.refusal.message).toMatch(/no longer has a record of node 2; start it with an empty data/);
 });
 
-test('E144 a node that the cluster has forgotten joins anew if it holds nothing, also when another node has its id', () => {
+test('E144 a forgotten node rejoins if it holds no data, even if another node has its id', () => {
   const state = makeState(3);
   const forgotten = state.nodes.filter(({ id }) => id !== 2);
   const other = state.nodes.map((node) => (node.id === 2 ? { ...node, instanceId: 'another' } : node));

@@ -1,4 +1,4 @@
-/** When a node asks to be drained because of its disk: in a cluster that can do without it, and once for each failure. */
+/** A node with a failing disk requests a drain only if the cluster can spare it, and only once per failure. */
 import { beforeEach, expect, test } from 'vitest';
 import { encodeSetting, applyMetaCommand, type MetaState } from '../../../../src/meta/index.js';
 import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
@@ -54,7 +54,7 @@ function turn(node: number, to: 'up' | 'draining'): void {
 
 beforeEach(() => failTwice(makeState(5)));
 
-test('it asks until it is drained, and after it is admitted again only when the disk fails again', () => {
+test('it requests a drain until it is drained, and after readmission only if the disk fails again', () => {
   expect(run(3000)).toBe(1);
   expect(run(60_000)).toBe(2);
   turn(SELF, 'draining');
@@ -66,7 +66,7 @@ test('it asks until it is drained, and after it is admitted again only when the 
   expect(run(3000)).toBe(1);
 });
 
-test('it stays while other nodes are not well, so that a fault of many disks empties one node', () => {
+test('it stays while other nodes are unhealthy, so that a fault on many disks drains only one node', () => {
   dead.add(4);
   expect(run(60_000)).toBe(0);
   dead.clear();

@@ -1,6 +1,6 @@
 /**
- * Which groups a node can serve. Its own replicas count first; for other groups, the last known leader and the nodes that are
- * alive.
+ * Which groups a node can serve. Local replicas decide first. For other groups, it depends on the last known leader and
+ * on which nodes are alive.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { META_GROUP } from '../../../../src/base/index.js';
@@ -63,7 +63,7 @@ function unservedLater(): number[] {
   return served.unserved();
 }
 
-describe('a group with a replica here', () => {
+describe('a group with a local replica', () => {
   it('is served while the replica has a leader, and counts as unserved only after the time of an election', () => {
     expect([served.leaderless(), unservedLater()]).toEqual([[], []]);
     replicas.set(1, { leaderNode: 0, suspect: null });
@@ -78,7 +78,7 @@ describe('a group with a replica here', () => {
     expect(served.leaderless()).toEqual([]);
   });
 
-  it('is served without a connection to its leader if another node hears the leader', () => {
+  it('is served without a connection to its leader if another node can reach the leader', () => {
     view.hints.update(1, 5, 1, 2);
     replicas.set(1, { leaderNode: 0, suspect: null });
     // Frames of the last known leader arrive, and none of them claims the leadership.
@@ -97,8 +97,8 @@ describe('a group with a replica here', () => {
   });
 });
 
-describe('a group without a replica here', () => {
-  it('is served while its leader and a majority of its nodes live', () => {
+describe('a group without a local replica', () => {
+  it('is served while its leader and a majority of its nodes are alive', () => {
     alive = new Set([2, 3, 4]);
     const miss = (...unreachable: number[]): void => {
       for (const node of [2, 3, 4, 5])

@@ -1,7 +1,7 @@
 /**
- * Bytes of entries, commands, results, snapshots and node values, pinned: what this program writes must be what is in
- * test/golden/state-v1.json and meta-v10.json, and what is there must give the same state. A change of a layout
- * is a new version byte and a new golden file.
+ * Pins the encoding of entries, commands, results, snapshots and node values. This build must write exactly the bytes
+ * in test/golden/state-v1.json and meta-v10.json, and those bytes must produce the same state. A layout change needs a
+ * new version byte and a new golden file.
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';

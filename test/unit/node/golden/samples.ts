@@ -1,6 +1,6 @@
 /**
- * One sample of everything that state machines and nodes write: what test/golden/state-v1.json and
- * meta-v10.json were made from.
+ * One sample of everything that state machines and nodes write. test/golden/state-v1.json and meta-v10.json were
+ * generated from these samples.
  */
 import { ByteWriter, QuorateError } from '../../../../src/base/index.js';
 import {
@@ -152,7 +152,7 @@ export function makeMeta(): MetaMachine {
   return new MetaMachine(() => undefined);
 }
 
-/** Applies the entries; the results of their commands. */
+/** Applies the entries, and returns their commands' results. */
 export function resultsOf(machine: StateMachine, entries: readonly Uint8Array[]): string[] {
   const results: string[] = [];
   entries.forEach((entry, i) =>
@@ -163,7 +163,7 @@ export function resultsOf(machine: StateMachine, entries: readonly Uint8Array[])
   return results;
 }
 
-/** One item a chunk, and sorted behind the header: the order of items is no part of the format. */
+/** One item per chunk, sorted after the header, because the order of items isn't part of the format. */
 export function snapshotOf(machine: StateMachine): string[] {
   const source = machine.snapshot();
   const chunks: string[] = [];
@@ -203,7 +203,7 @@ const THREE_NODES: MetaState = {
   profiles: [{ node: 1, ...PROFILE }],
 };
 
-/** Commands of many kinds, two that are refused, and a malformed one. */
+/** Commands of many kinds, including two that are rejected and one that is malformed. */
 function metaEntry(): Uint8Array {
   const start = { versions: { min: 7, max: 8 }, profile: PROFILE };
   const drop = [{ node: 1, replica: 1 }];

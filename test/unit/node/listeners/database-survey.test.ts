@@ -32,7 +32,7 @@ const ALL = [
   { database: 5, keys: 7, expires: 0, averageTtlMs: 0 },
 ];
 
-it('adds up what each node leads, and answers everybody who asked meanwhile', () => {
+it('adds up each node’s counts, and answers all callers that asked in the meantime', () => {
   const { buses, surveys } = threeNodes();
   const answers: (readonly DatabaseFacts[])[] = [];
   surveys[0]?.ask((found) => answers.push(found));
@@ -42,7 +42,7 @@ it('adds up what each node leads, and answers everybody who asked meanwhile', ()
   expect(buses.sent).toHaveLength(4);
 });
 
-it('asks again if a node has counted on the other side of a hand-over', () => {
+it('asks again if nodes counted on different sides of a hand-over', () => {
   const routings = [1, 1, 9];
   const { buses, time, surveys } = threeNodes(routings);
   const answers: (readonly DatabaseFacts[])[] = [];
@@ -77,7 +77,7 @@ it('its messages are those of the golden file', () => {
   expect({ databasesQuery: sent[0], databases: sent.at(-1) }).toEqual(golden);
 });
 
-it('averages count by the number of keys that they are about', () => {
+it('averages are weighted by the number of keys', () => {
   expect(
     sumOf([
       { database: 0, keys: 10, expires: 9, averageTtlMs: 100 },

@@ -1,7 +1,7 @@
 /**
- * A node that starts with a damaged newest checkpoint: the older one and the log behind it give the same state, whatever is
- * damaged. The damage is logged, and the checkpoint is dropped. The files are real, on a simulated disk; the log is in memory.
- * For two damaged checkpoints see unit/node/replicas/recovery and sim/disks/disk-failures.
+ * A node whose newest checkpoint is corrupt rebuilds the same state from the older checkpoint and the log after it,
+ * whatever part is corrupt. It logs the corruption and drops the checkpoint. The files are real, on a simulated disk,
+ * and the log is in memory. For two corrupt checkpoints, see unit/node/replicas/recovery and sim/disks/disk-failures.
  */
 import { beforeAll, describe, expect, it } from 'vitest';
 import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../../src/base/index.js';
@@ -127,20 +127,20 @@ class Disk {
   }
 }
 
-describe('a node that starts with a damaged newest checkpoint', () => {
+describe('a node that starts with a corrupt newest checkpoint', () => {
   let disk: Disk;
   beforeAll(() => {
     disk = new Disk();
   });
 
-  it('E56 E90 restores the state from a good checkpoint and the log behind it', () => {
+  it('E56 E90 restores the state from a valid checkpoint and the log after it', () => {
     disk.putNewest(disk.newest);
     const { loadedAt, appliedIndex, hash, told, forgotten } = disk.start();
     expect([loadedAt, appliedIndex, hash]).toEqual([NEWEST.index, LAST, disk.hash]);
     expect([told, forgotten]).toEqual([[], []]);
   });
 
-  it('E58 loads the older checkpoint and loses nothing, whatever is damaged', () => {
+  it('E58 loads the older checkpoint and loses nothing, whatever part is corrupt', () => {
     let cases = 0;
     for (const { what, bytes, code } of wrongFiles(disk.newest)) {
       disk.putNewest(bytes);

@@ -1,4 +1,4 @@
-/** Replicas of one node: which ones are created and deleted, and what the meta group is asked before. */
+/** Which replicas a node creates and deletes, and what it asks the meta group first. */
 import { expect, test } from 'vitest';
 import { Counter, must } from '../../../../src/base/index.js';
 import { NO_CONFIGURATION, type Configuration, type Message } from '../../../../src/raft/index.js';
@@ -154,7 +154,7 @@ function writeCheckpoint(checkpoints: MemoryCheckpointStore, group: number): voi
   checkpoints.write(meta as never, { next, release: () => undefined }, () => undefined);
 }
 
-test('a replica that does not exist and gets a message of its leader is created empty', () => {
+test('a replica that does not exist is created empty when its leader sends it a message', () => {
   const node = new LifecycleUnderTest();
   node.hear(4, 'vote');
   expect(node.idHere()).toBeUndefined();
@@ -162,7 +162,7 @@ test('a replica that does not exist and gets a message of its leader is created 
   expect(node.replicas.get(GROUP)).toMatchObject({ id: 4, configuration: NO_CONFIGURATION, suspect: null });
 });
 
-test('E40 a replica that was removed stays until the meta group confirms the removal, and is then deleted for good', () => {
+test('E40 a removed replica stays until the meta group confirms the removal, and is then deleted permanently', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(2, makeConfiguration([1, 2, 3]));
   node.lifecycle.onRemoved(replica as unknown as Replica, 4);
@@ -197,7 +197,7 @@ test('E40 a replica that was removed while its node was down is found with the n
   expect([node.idHere(), node.removed]).toEqual([undefined, [4]]);
 });
 
-test('E132 a replica that only the map lacks stays until the leader of its group lacks it as well', () => {
+test('E132 a replica that is missing only from the map stays until its leader confirms that it is no longer a member', () => {
   const node = new LifecycleUnderTest();
   node.addMember(2, makeConfiguration([1, 2, 3]));
   const known = members(4, 4, [1]);
@@ -246,7 +246,7 @@ test('a leader that still sends to a replica whose successor is gone as well is 
   expect(node.idHere()).toBe(undefined);
 });
 
-test('E42 a replica that a damaged log may have held is not created again, though a new leader knows of no acknowledgement', () => {
+test('E42 a replica that a corrupt log may have held is not recreated, even if a new leader knows of no acknowledgement', () => {
   const node = new LifecycleUnderTest();
   node.store.lost = LostReplicas.afterNewLoss();
   node.hear(3);
@@ -258,7 +258,7 @@ test('E42 a replica that a damaged log may have held is not created again, thoug
   expect(node.idHere()).toBe(4);
 });
 
-test('E112 a new replica that an outdated member calls removed keeps its data, since the meta group has yet to hear of it', () => {
+test('E112 a new replica that an outdated member reports as removed keeps its data, since the meta group doesn’t know it yet', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(9, NO_CONFIGURATION);
   node.lifecycle.onRemoved(replica as unknown as Replica, 6);
@@ -277,7 +277,7 @@ test('a removal that the meta group does not confirm deletes nothing, and is ask
   expect(node.reports.every(({ members: asked }) => asked.configurationVersion === 0)).toBe(true);
 });
 
-test('E42 a suspect replica gives way only to a replica with a higher id', () => {
+test('E42 a suspect replica is replaced only by a replica with a higher id', () => {
   const node = new LifecycleUnderTest();
   node.addMember(2, makeConfiguration([1, 2, 3]), 'a gap in the log');
   node.hear(2);
@@ -287,7 +287,7 @@ test('E42 a suspect replica gives way only to a replica with a higher id', () =>
   expect([node.idHere(), node.removed]).toEqual([4, [2]]);
 });
 
-test('E42 a suspect replica does not give way to a replica that its own log names, since the disk lost that one too', () => {
+test('E42 a suspect replica is not replaced by a replica that its own log names, since the disk lost that one too', () => {
   const node = new LifecycleUnderTest();
   const homes = [1, 2, 3, 4].map((id) => ({ replica: id, node: id === 4 ? 2 : id }));
   node.addMember(2, makeConfiguration([1, 2, 3], { learners: [4], highestId: 5, homes }), 'a gap in the log');
@@ -313,14 +313,14 @@ test('E42 a replica that acknowledged entries before is not created again: its l
   expect([node.idHere(), node.sent.length]).toEqual([suspect.id, 2]);
 });
 
-test('E42 a suspect replica without its own id gives way to no other replica', () => {
+test('E42 a suspect replica that lost its own id is not replaced by any other replica', () => {
   const node = new LifecycleUnderTest();
   node.addMember(0, NO_CONFIGURATION, 'the replica id record is missing or corrupt');
   node.hear(2);
   expect(node.idHere()).toBe(0);
 });
 
-test('a healthy replica gives way to a later one only after the meta group confirmed its removal', () => {
+test('a healthy replica is replaced by a later one only after the meta group confirms its removal', () => {
   const node = new LifecycleUnderTest();
   node.addMember(2, makeConfiguration([1, 2, 3]));
   node.hear(5, 'append', 6);
@@ -373,7 +373,7 @@ test('E84 the checkpoints of a removed replica are deleted once its tombstone is
   expect(node.reports.length).toBe(asked);
 });
 
-test('E84 the next start deletes what a crash left of removed replicas, and nothing of others', () => {
+test('E84 the next start deletes files that a crash left from removed replicas, and no other files', () => {
   const node = new LifecycleUnderTest();
   const [removed, bornAgain, seated] = [GROUP, GROUP + 1, GROUP + 2];
   const tombstones = node.store.recovered.tombstones as Map<number, number>;
@@ -387,7 +387,7 @@ test('E84 the next start deletes what a crash left of removed replicas, and noth
   expect(left).toEqual([bornAgain, seated, GROUP + 3]);
 });
 
-test('E119 a lost report is repeated until the meta group knows the change, also by a later leader', () => {
+test('E119 a lost report is repeated until the meta group knows the change, even by a later leader', () => {
   const configuration = makeConfiguration([1, 2, 3], { version: 4, learners: [5] });
   const nodes = [new LifecycleUnderTest(3), new LifecycleUnderTest(3)];
   const lead = (node: LifecycleUnderTest): FakeReplica => {

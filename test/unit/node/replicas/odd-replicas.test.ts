@@ -1,8 +1,11 @@
-/** Which replica counts as odd, and when it may be fenced. */
+/** Which replica counts as diverged ("odd"), and when it may be fenced. */
 import { expect, it } from 'vitest';
 import { compareReplicas } from '../../../../src/node/replicas/replica-checks.js';
 
-/** One word for each voter, from replica 1, which leads: its hash, with `!` if it is rotten, or `-` for no answer. */
+/**
+ * One word per voter, starting with the leader, replica 1: its hash, with `!` if its memory is corrupt, or `-` for no
+ * reply.
+ */
 function judge(answers: string, outgoing: number[] = []): [odd: number[], toFence: number | null] {
   const words = answers.split(' ');
   const states = words.flatMap((word, i) =>
@@ -22,24 +25,24 @@ it.each([
   ['b! c! a', [1, 2], 1],
   ['a a b b a', [3, 4], 3],
   ['a a! - a a', [2], 2],
-  // The others would be no majority.
+  // The other replicas wouldn't form a majority.
   ['a a! -', [2], null],
   ['a! a', [1], null],
-  // No replica is known to be sound.
+  // No replica is known to be healthy.
   ['a!', [1], null],
   ['a b c', [1, 2, 3], null],
   ['a b -', [1, 2], null],
   ['a! a! a!', [1, 2, 3], null],
   ['a! a! b', [1, 2, 3], null],
-])('of the answers %s the odd ones are %j, and %j is fenced', (answers, odd, toFence) => {
+])('with the replies %s, the odd replicas are %j, and %j is fenced', (answers, odd, toFence) => {
   expect(judge(answers)).toEqual([odd, toFence]);
 });
 
-it('nobody is fenced while the members change', () => {
+it('no replica is fenced during a membership change', () => {
   expect(judge('a a a!', [1, 2, 4])).toEqual([[3], null]);
 });
 
-it('a learner has no say, and can be fenced', () => {
+it('a learner’s hash does not count, but the learner can be fenced', () => {
   const states = ['a', 'b', 'b'].map((hash, i) => ({ replica: i + 1, node: i + 1, hash, isRotten: false }));
   expect(compareReplicas(states, { voters: [1], outgoing: [] }, 1).toFence?.replica).toBe(2);
 });

@@ -1,4 +1,7 @@
-/** A replica whose state can't be rebuilt from its disk says so, applies nothing, and writes nothing that would look complete. */
+/**
+ * A replica whose state can't be rebuilt from disk reports that, applies nothing, and writes nothing that would look
+ * complete.
+ */
 import { describe, expect, it, test } from 'vitest';
 import { UnknownVersionError } from '../../../../src/base/index.js';
 import { freshGroup, recoverEach, recoverGroup } from '../../../../src/node/replicas/recovery.js';
@@ -30,7 +33,7 @@ const RECOVERED: RecoveredGroup = {
   logBytes: 500,
 };
 
-/** Recovers on a node where reading any checkpoint fails with this error; by default the files are damaged. */
+/** Recovers on a node where reading any checkpoint fails with this error. By default the files are corrupt. */
 function recover(
   recovered: RecoveredGroup,
   failure = new StorageError('DAMAGED_CHECKPOINT', 'frame 1: wrong CRC'),
@@ -68,7 +71,7 @@ test('E58 with no checkpoint left the replica is suspect, and applies no entry o
   expect(replica.raft.role).toBe('follower');
 });
 
-test('E58 E103 a suspect replica writes no checkpoint, also when its disk is low', () => {
+test('E58 E103 a suspect replica writes no checkpoint, even when its disk is low', () => {
   const node = recover(RECOVERED);
   const replica = node.replica(GROUP);
   replica.checkpoints.start();
@@ -90,7 +93,7 @@ test('E62 a suspect replica applies nothing of its log, which may hold entries t
   expect([replica.suspect, replica.appliedIndex]).toEqual(['a gap', 0]);
 });
 
-test('E125 a checkpoint of a cluster version that this build does not know is not damaged: the node ends', () => {
+test('E125 a checkpoint with an unknown cluster version does not count as corrupt, and the node exits', () => {
   const cause = new UnknownVersionError('the snapshot of a shard', 2, { min: 1, max: 1 });
   const wrapped = new StorageError('DAMAGED_CHECKPOINT', 'checkpoint file: unreadable', { cause });
   const node = recover(RECOVERED, wrapped);

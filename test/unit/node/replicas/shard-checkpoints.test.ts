@@ -135,7 +135,7 @@ describe('checkpoints by request', () => {
     expect(checkpoints.written).toBeLessThanOrEqual(2);
   });
 
-  it('are refused by a suspect replica, and reported as missing for one that does not answer', () => {
+  it('are rejected by a suspect replica, and reported as missing for a replica that does not respond', () => {
     const scene = new Scene(0, 'its log has a gap');
     scene.away.add(1);
     const command = setCommand('a', 'b');
@@ -148,7 +148,7 @@ describe('checkpoints by request', () => {
     expect(replicas[2]?.detail).toContain('its log has a gap');
   });
 
-  it('that take too long are reported as late, and are written all the same', () => {
+  it('that take too long are reported as late, but are still written', () => {
     const scene = new Scene();
     scene.write(5);
     const node = scene.hosts.node(2);
@@ -163,7 +163,7 @@ describe('checkpoints by request', () => {
     expect(scene.outcomes()).toEqual(['1 current', '2 current', '3 current']);
   });
 
-  it('are an error for an unknown shard, the meta group, and another replica than the node has', () => {
+  it('fail for an unknown shard, for the meta group, and for a replica that the node does not have', () => {
     const scene = new Scene();
     for (const group of [0, 7]) {
       expect(scene.ask(1000, group)).toEqual({
@@ -176,7 +176,7 @@ describe('checkpoints by request', () => {
     expect(failure).toMatchObject({ code: 'SHARD_NOT_LOCAL' });
   });
 
-  it('end with an answer when the node stops', () => {
+  it('are answered when the node stops', () => {
     const scene = new Scene();
     scene.write(5);
     const { checkpoints } = scene.hosts.node(1).replica(GROUP);
@@ -190,7 +190,7 @@ describe('checkpoints by request', () => {
 });
 
 describe('checkpoints by age', () => {
-  it('are written when the newest is too old and entries were applied since, also in sleeping groups', () => {
+  it('are written when the newest is too old and entries were applied since, even in quiesced groups', () => {
     const scene = new Scene(AGE_MS);
     scene.write(3);
     scene.runPolling(AGE_MS - 10_000);

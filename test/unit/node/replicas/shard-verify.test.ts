@@ -1,4 +1,7 @@
-/** How the node that is asked judges the replicas' answers. For whole nodes see test/sim/nodes/shard-verify.test.ts. */
+/**
+ * How the node that gets the request evaluates the replicas' replies. For complete nodes, see
+ * test/sim/nodes/shard-verify.test.ts.
+ */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { compare, ShardVerifier } from '../../../../src/node/replicas/shard-verify.js';
@@ -9,7 +12,7 @@ type Answers = Parameters<typeof compare>[2];
 
 const [RIGHT, WRONG] = ['00000000000000aa', '00000000000000bb'];
 
-/** Noted hashes by index, from `first` on, each by its last byte. */
+/** Recorded hashes by index, starting at `first`. Each is given by its last byte. */
 function noted(first: number, ...hashes: number[]): Uint8Array {
   const w = new ByteWriter();
   hashes.forEach((hash, i) => {
@@ -44,7 +47,7 @@ test('two replicas that differ are both reported', () => {
   expect(verdicts({}, { hash: WRONG })).toContain('differs');
 });
 
-test('damage in memory is reported before a difference, and replicas without an answer don’t count', () => {
+test('memory corruption is reported before a difference, and replicas that don’t reply are ignored', () => {
   expect(verdicts({}, { hash: WRONG, isRotten: true }, null)).toEqual(['equal', 'rotten', 'unreachable']);
   expect(verdicts({}, { hash: '' }, {})).toEqual(['equal', 'unreachable', 'equal']);
   expect(verdicts({ hash: '' }, null)).toEqual(['unreachable', 'unreachable']);
@@ -85,7 +88,7 @@ test('at most four audits run at once on a node, each for a bounded time', () =>
   hosts.world.run(1100);
   expect(told).toHaveLength(5);
   expect(told.slice(1)).toMatchObject(Array.from({ length: 4 }, () => ({ code: 'UNAVAILABLE' })));
-  // There is room again: the first entry of the leader is applied.
+  // There is capacity again, because the leader's first entry is applied.
   ask(1);
   hosts.world.run(50);
   expect(told[5]).toMatchObject({ isRotten: false, items: 0 });

@@ -1,4 +1,4 @@
-/** The cluster version on its way from the meta group into the logs of the shards. */
+/** How the cluster version propagates from the meta group to the shards' logs. */
 import { expect, it } from 'vitest';
 import type { GroupId } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/group/index.js';
@@ -43,7 +43,7 @@ class FakeHost {
   }
 }
 
-it('E125 the leader of a shard with an older version appends the new one, again until it is applied', () => {
+it('E125 the leader of a shard with an older version appends the new one, and retries until it is applied', () => {
   const host = new FakeHost();
   host.add(0, 'leader');
   host.add(1, 'leader', 1);

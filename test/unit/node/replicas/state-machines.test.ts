@@ -1,4 +1,4 @@
-/** The seed of a shard's hash function: equal on all replicas for ever, and unknown to clients. */
+/** A shard's hash seed is always the same on all replicas, and unknown to clients. */
 import { expect, test } from 'vitest';
 
 import { hashSeed } from '../../../../src/node/replicas/replica-loader.js';
@@ -10,7 +10,7 @@ const renamed = {
   nodes: state.nodes.map((node) => (node.id === 1 ? { ...node, instanceId: 'another' } : node)),
 };
 
-test('the seed of a shard comes from the id of the first node, also after that node has left', () => {
+test('the seed of a shard comes from the id of the first node, even after that node has left', () => {
   const seed = hashSeed(state);
   expect(Number.isSafeInteger(seed)).toBe(true);
   const nodes = state.nodes.map((node) => ({ ...node, state: 'removed' as const }));

@@ -113,7 +113,7 @@ test('E6 E8 requests are aborted when their leader changes: another term, anothe
   }
 });
 
-test('a lost request is aborted after an election time-out, even if the leader sends heartbeats', () => {
+test('a lost request is aborted after an election timeout, even if the leader sends heartbeats', () => {
   const raft = makeLed();
   ask(raft, 1);
   for (let tick = 0; tick < 9; tick++) {

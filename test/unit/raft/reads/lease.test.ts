@@ -86,7 +86,7 @@ test('E7 a late response to an older round does not shorten the lease from a new
   expect(raft.leaseUntilMs).toBe(1100);
 });
 
-test('E7 losing the leadership ends the lease, also for the replica’s next leadership', () => {
+test('E7 losing the leadership ends the lease, even for the replica’s next leadership', () => {
   const raft = makeLessor();
   promiseFrom(raft, 2, beat(raft));
   raft.step(makeMessage('append_response', { term: 4, reject: true }));

@@ -475,7 +475,7 @@ describe('checkpoints', () => {
     expect(far.disk.names(PLACE)).toEqual([]);
   });
 
-  it('C9 E59 an interrupted transfer continues after the last complete frame, also after a crash', () => {
+  it('C9 E59 an interrupted transfer continues after the last complete frame, even after a crash', () => {
     const { world, store } = openNode();
     const chunks = makeChunks(12);
     const stream = streamOf(world, store, write(world, store, makeMeta(), chunks));

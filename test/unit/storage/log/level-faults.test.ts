@@ -88,7 +88,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E62 a bit is flipped in the middle of the state’s log file: suspect, also after one more restart', async () => {
+  it('E62 a bit is flipped in the middle of the state’s log file: suspect, even after one more restart', async () => {
     const folder = await makeLog();
     flip(filesOf(`${folder}/log/state`, /\.log$/)[0] as string);
     for (let i = 0; i < 2; i++) {

@@ -25,7 +25,7 @@ const SUCCESSOR: Successor = {
   ],
 };
 
-test('E124 the successor has the whole log as committed, also after a restart', () => {
+test('E124 the successor has the whole log as committed, even after a restart', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 5);
   log.append(1, [makeEntry(6, 3)]);
