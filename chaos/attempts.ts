@@ -16,7 +16,7 @@ export class Attempts {
       const { signal } = over;
       waits.push(
         sleep(withinMs, undefined, { signal }).then(() => {
-          throw new Error(`not over within ${withinMs / 1000} s`);
+          throw new Error(`did not finish within ${withinMs / 1000} s`);
         }),
       );
     }

@@ -38,7 +38,9 @@ function drawSeed(): number {
 
 function ownCommandLine(flags: ChaosFlags): CommandLine {
   if (process.platform !== 'linux')
-    throw new UsageError('a cluster of its own needs Linux; elsewhere use a running one: --running');
+    throw new UsageError(
+      'starting a test cluster requires Linux; on other systems, test an existing cluster with --running',
+    );
   const words = [
     ...(['nodes', 'minutes', 'seed', 'faults', 'workload', 'report'] as const).flatMap((name) =>
       flags[name] === undefined ? [] : [`--${name}=${flags[name]}`],
@@ -47,7 +49,7 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
   ];
   const { options, folder } = readCommandLine(words, drawSeed) as CommandLine;
   if (options.workloads.includes('feed'))
-    throw new UsageError('--workload feed needs an edited build: use npm run chaos in the repository');
+    throw new UsageError('--workload feed needs a patched build: use npm run chaos in the repository');
   // The machine's firewall is changed only on request.
   const faults = options.faults.filter((name) => name !== 'loss' || flags.faults !== undefined);
   return { options: { ...options, faults }, folder };

@@ -37,7 +37,7 @@ const counts = FAULTS.map((kind) => ({ kind, times: played.filter((other) => oth
 const rare = counts.filter(({ times }) => times < TIMES_MIN);
 process.stdout.write(`faults: ${counts.map(({ kind, times }) => `${kind} ${times}`).join(', ')}\n`);
 for (const { kind, times } of rare)
-  process.stdout.write(`${kind} was played ${times} times only, of at least ${TIMES_MIN}\n`);
+  process.stdout.write(`${kind} was injected only ${times} times; expected at least ${TIMES_MIN}\n`);
 const passed = reports.filter(hasPassed).length;
 process.stdout.write(`${passed} of ${RUNS.length} runs passed\n`);
 process.exitCode = passed === RUNS.length && rare.length === 0 ? 0 : 1;

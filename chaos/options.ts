@@ -9,19 +9,19 @@ import { whyNoPacketLoss } from './cluster/packet-loss.js';
 import type { ChaosOptions } from './evidence.js';
 
 export const HELP = `npm run chaos -- [options]
-  --nodes N        processes of the cluster (default 5)
-  --minutes N      of faults (default 5)
-  --seed N         what is drawn (default: random, printed); time itself is not repeatable
-  --faults LIST    ${FAULTS.join(',')} (default: all; loss takes root and nft), or none
-  --workload LIST  ${WORKLOADS.join(',')} (default: all but feed, for which nodes run an edited build)
-  --evict          nodes have little memory, and evict (they run an edited build that tells what)
-  --tier           a rule leaves memory for a handful of keys, and the others are in the cold tier; not with --evict
-  --secure         with TLS between all, and clients that log in
-  --break BUG      the nodes run a build with this rule broken, which the run has to find: ${BUGS.join(',')}
-                   (default for faults, workload and evict then: what shows it)
-  --report FOLDER  where summary, timeline, history and logs go (default data/chaos)
+  --nodes N        number of nodes in the cluster (default 5)
+  --minutes N      how long to inject faults (default 5)
+  --seed N         random seed (default: random, and printed); timing still varies between runs
+  --faults LIST    ${FAULTS.join(',')} (default: all; loss requires root and nft), or none
+  --workload LIST  ${WORKLOADS.join(',')} (default: all except feed, which needs a patched build)
+  --evict          limit memory so that nodes evict keys (uses a patched build that records evictions)
+  --tier           keep only a few keys in memory and the rest in the cold tier; can't be used with --evict
+  --secure         use TLS for all connections, and require clients to log in
+  --break BUG      plant this bug in the nodes, to verify that the run detects it: ${BUGS.join(',')}
+                   (--faults, --workload and --evict then default to values that expose the bug)
+  --report FOLDER  directory for the summary, timeline, history and logs (default data/chaos)
   --help
-Exit code 0 only if every check held.`;
+The exit code is 0 only if every check passed.`;
 
 /** Selects a run without faults, as a baseline for the machine. */
 export const NONE = 'none';
@@ -46,7 +46,8 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const possible = FAULTS.filter((name) => name !== 'loss' || whyNoLoss === null);
   const usual = bug === null ? { faults: possible, workloads: USUAL_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
-  if (evicts && values.tier) throw new UsageError('--tier: not with --evict, since no key would be evicted');
+  if (evicts && values.tier)
+    throw new UsageError('--tier cannot be used with --evict, because no key would be evicted');
   // A long list never moves to the cold tier.
   const possibleWorkloads = WORKLOADS.filter(
     (name) => !(evicts && ATOMIC_WORKLOADS.includes(name)) && !(values.tier && name === 'queue'),
@@ -54,7 +55,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const usualWorkloads = usual.workloads.filter((name) => possibleWorkloads.includes(name));
   const workloads = listOf<WorkloadName>(values.workload, possibleWorkloads, 'workload', usualWorkloads);
   if (bug !== null && workloads.includes('feed'))
-    throw new UsageError('--break: not with the workload "feed", which has a build of its own');
+    throw new UsageError('--break cannot be used with the workload "feed", which needs its own build');
   const faults =
     values.faults === NONE ? [] : listOf<FaultName>(values.faults, FAULTS, 'faults', usual.faults);
   if (faults.includes('loss') && whyNoLoss !== null) throw new UsageError(`--faults loss: ${whyNoLoss}`);
@@ -122,7 +123,7 @@ export function listOf<T extends string>(
 function nameOf<T extends string>(word: string, known: readonly T[], flag: string): T {
   const name = known.find((candidate) => candidate === word);
   if (name !== undefined) return name;
-  throw new UsageError(`--${flag}: there is no "${word}": there are ${known.join(', ')}`);
+  throw new UsageError(`--${flag}: unknown value "${word}"; valid values are ${known.join(', ')}`);
 }
 
 export function numberOf(text: string, min: number, max: number, flag: string): number {

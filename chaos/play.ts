@@ -37,7 +37,7 @@ export async function play({ options, folder }: CommandLine, caller: Caller = {}
   const sandbox = new Sandbox(program);
   // Without this, Ctrl-C would leave paused nodes alive and data in the temporary directory.
   const interrupt = (): void => {
-    note('interrupted: nodes end, there is no report');
+    note('interrupted: stopping the nodes; no report will be written');
     void sandbox.close().finally(() => process.exit(INTERRUPTED));
   };
   for (const signal of SIGNALS) process.once(signal, interrupt);

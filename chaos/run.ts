@@ -174,9 +174,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   // If healing failed, don't wait the full timeout at every step.
   const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
   const look = <T>(what: string, work: Promise<T>): Promise<T | null> => attempts.run(what, work, lookMs);
-  const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
-  const locks = await look('looking for locks', cluster.locks(LOCKS_MS));
-  note('reading once more');
+  const zombies = await look('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
+  const locks = await look('checking for leftover locks', cluster.locks(LOCKS_MS));
+  note('running the final reads');
   const lastReads = await look('the last reads', readLastly(floor));
   const queues = queueClients && (await look('reading the queues', queueClients.finish()));
   const audited = bank && (await look('auditing the bank', bank.finish()));
@@ -187,9 +187,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   await look('closing the client', sdk.close());
   if (hasHandOvers && isHealed !== null) await look('retiring merged shards', retireMergedShards(cluster));
   const differences = await look('comparing replicas', cluster.verify());
-  note('waiting until the cluster is at rest');
+  note('waiting for the cluster to settle');
   const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;
-  const last = await look('coming to rest', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
+  const last = await look('settling', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
   const found =
     feeds === null
       ? null
@@ -316,6 +316,6 @@ async function atRest(
 
 async function clusterOf(cluster: ChaosCluster): Promise<ClusterResponse> {
   let seen: ClusterResponse | null = null;
-  await until(async () => (seen = await cluster.look()) !== null, 'a node tells of the cluster');
+  await until(async () => (seen = await cluster.look()) !== null, 'a node reports the cluster status');
   return seen as unknown as ClusterResponse;
 }

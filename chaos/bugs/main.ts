@@ -85,7 +85,7 @@ if (values.help) {
 } else {
   const unknown = values.only?.find((name) => !BUGS.some((bug) => bug === name));
   if (unknown !== undefined) {
-    process.stderr.write(`chaos:bugs: there is no "${unknown}": there are ${BUGS.join(', ')}\n`);
+    process.stderr.write(`chaos:bugs: unknown bug "${unknown}"; valid values are ${BUGS.join(', ')}\n`);
     process.exit(2);
   }
   const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);

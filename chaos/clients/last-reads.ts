@@ -34,7 +34,8 @@ async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, 
     const page = keys.slice(from, from + AT_ONCE).map(async (key) => {
       const client = floor.history.freshClient();
       const told = await record(floor, client, { op: 'get', key }, (asked) => askSdk(floor.sdk, asked));
-      if (told.status !== 'ok') throw new Error(`${key} can't be read, although nothing is broken any more`);
+      if (told.status !== 'ok')
+        throw new Error(`${key} can't be read, although all faults have been repaired`);
       if (told.output !== null) found.set(key, String(told.output));
     });
     await Promise.all(page);

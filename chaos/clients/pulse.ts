@@ -30,7 +30,7 @@ export async function warmUp(sdk: CacheClient, ranges: readonly SlotRange[]): Pr
   const write = async (tag: string): Promise<boolean> =>
     (await askSdk(sdk, { op: 'put', key: `warm:${tag}`, value: '' })).status === 'ok';
   await Promise.all(
-    tagsOf(ranges).map((tag) => until(() => write(tag), `the shard of ${tag} takes a write`)),
+    tagsOf(ranges).map((tag) => until(() => write(tag), `the shard of ${tag} accepts a write`)),
   );
 }
 

@@ -105,7 +105,7 @@ export class ChaosCluster {
       for (const port of [own.peer, own.grpc]) await cluster.links.add(port, i + 1);
     }
     await startCluster(sandbox, cluster.nodes, SHARDS, server.access.commandFlags);
-    await until(async () => (await cluster.look()) !== null, 'somebody coordinates the cluster');
+    await until(async () => (await cluster.look()) !== null, 'the cluster has a coordinator');
     for (const user of server.access.users)
       await until(async () => (await cluster.ask('users', user)) !== null, `there is a user ${user.name}`);
     return cluster;
@@ -183,11 +183,11 @@ export class ChaosCluster {
     const node = this.node(place);
     const isKnown = this.damaged.has(place) || this.stopped.has(place);
     if (node.running?.isEnded === true && !isKnown)
-      this.mishaps.push(`node ${place} ended by itself, with ${node.end}`);
+      this.mishaps.push(`node ${place} exited unexpectedly with ${node.end}`);
     this.stopped.add(place);
     await node.kill(signal);
     if (signal === 'SIGTERM' && node.exitCode !== 0 && !isKnown)
-      this.mishaps.push(`node ${place} was asked to stop, and ended with ${node.end}`);
+      this.mishaps.push(`node ${place} was asked to stop, and exited with ${node.end}`);
   }
 
   /**
@@ -241,7 +241,7 @@ export class ChaosCluster {
     this.note(`node ${place}: flipped ${flipBit(node.folder, logs, prng) ?? 'nothing'}`);
     this.damaged.add(place);
     await this.start(place);
-    await until(() => this.isWhole(place), `what node ${place} lost is replaced`, PLAN_MS);
+    await until(() => this.isWhole(place), `the replicas that node ${place} lost are replaced`, PLAN_MS);
     await this.keep(place);
   }
 
@@ -322,7 +322,7 @@ export class ChaosCluster {
     while (performance.now() < endMs && !(await isEmpty())) await sleep(LOOK_AGAIN_MS);
     await until(
       async () => (await this.wish({ action: 'undrain', node })) !== null,
-      `node ${place} is let in again`,
+      `node ${place} has rejoined`,
       PLAN_MS,
     );
     return true;
@@ -338,8 +338,9 @@ export class ChaosCluster {
     const isDamaged = this.damaged.has(place);
     await this.join(place);
     await this.remove(id);
-    await until(() => node.running?.isEnded === true, `the removed node ${id} ends`, READY_MS);
-    if (node.exitCode !== 0 && !isDamaged) this.mishaps.push(`the removed node ${id} ended with ${node.end}`);
+    await until(() => node.running?.isEnded === true, `the removed node ${id} exits`, READY_MS);
+    if (node.exitCode !== 0 && !isDamaged)
+      this.mishaps.push(`the removed node ${id} exited with ${node.end}`);
     this.forget(node);
   }
 
@@ -347,7 +348,7 @@ export class ChaosCluster {
   async settle(): Promise<void> {
     for (const place of this.damaged) await this.untilReady(place);
     for (const { number, running, end } of this.nodes)
-      if (running?.isEnded === true) throw new Error(`node ${number} ended by itself, with ${end}`);
+      if (running?.isEnded === true) throw new Error(`node ${number} exited unexpectedly with ${end}`);
     await until(
       async () => (await Promise.all(this.nodes.map(saysReady))).every(Boolean),
       'all nodes are ready',
@@ -358,7 +359,7 @@ export class ChaosCluster {
         const cluster = await this.look();
         return cluster?.plans.every(({ state }) => state === 'done' || state === 'aborted') === true;
       },
-      'every plan has ended',
+      'every plan has finished',
       PLAN_MS,
     );
   }
@@ -383,7 +384,7 @@ export class ChaosCluster {
       );
       const found =
         cluster === null || nodes.length < this.size
-          ? ['not every node tells what it has']
+          ? ['not every node reports its replicas']
           : find(nodes, cluster.shards);
       if (found.length === 0 || performance.now() > endMs) return found;
       await sleep(LOOK_AGAIN_MS);
@@ -393,7 +394,7 @@ export class ChaosCluster {
   /** Describes the shards whose replicas differ. */
   async verify(): Promise<string[]> {
     const cluster = await this.look();
-    if (cluster === null) return ['nobody tells which shards there are'];
+    if (cluster === null) return ['no node reports the list of shards'];
     const problems: string[] = [];
     for (const { id } of shardsWithSlots(cluster.shards)) {
       const answer = await this.ask('verify', { group: id, timeoutMs: 20_000 }, 25_000);
@@ -455,7 +456,7 @@ export class ChaosCluster {
   /** Follows docs/operations/maintenance.md#replace-a-failed-node: a new node joins, and then the old node is removed. */
   private async replace(place: number): Promise<void> {
     const lost = this.ids[place - 1] ?? 0;
-    this.note(`node ${place} (id ${lost}) refuses its directory: a new one takes its place`);
+    this.note(`node ${place} (id ${lost}) rejects its data directory, so a new node replaces it`);
     this.forget(this.node(place));
     await this.join(place);
     await this.remove(lost);

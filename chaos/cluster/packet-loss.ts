@@ -14,8 +14,8 @@ nft delete table inet "$2"`;
 /** Returns the reason why packet loss isn't available on this machine, or null if it is available. */
 export function whyNoPacketLoss(): string | null {
   const { error, status } = spawnSync('nft', ['list', 'tables'], { stdio: 'ignore' });
-  if (error !== undefined) return 'it takes the tool nft (Debian: apt-get install nftables)';
-  return status === 0 ? null : 'it takes root';
+  if (error !== undefined) return 'requires the nft tool (Debian: apt-get install nftables)';
+  return status === 0 ? null : 'requires root';
 }
 
 /** Drops the given fraction of the packets to and from a port, until the returned function is called. */

@@ -20,13 +20,13 @@ export function summaryOf(report: Report): string[] {
   const failed = checks.filter(({ problems }) => problems.length > 0);
   return [
     hasPassed(report)
-      ? `PASSED: all ${checks.length} checks held`
+      ? `PASSED: all ${checks.length} checks passed`
       : `FAILED: ${failed.map(({ name }) => name).join(', ')}`,
     '',
     `run         seed ${report.seed}, ${report.nodes} nodes, ${seconds.length} s`,
     `operations  ${sum('acknowledged')} acknowledged, ${sum('refused')} refused, ${sum('unknown')} of unknown outcome`,
-    `available   something was acknowledged in ${seconds.length - silent} of ${seconds.length} seconds; ` +
-      `shards took writes ${shareOf(report)} % of the time`,
+    `available   operations were acknowledged in ${seconds.length - silent} of ${seconds.length} seconds; ` +
+      `shards accepted writes ${shareOf(report)} % of the time`,
     ...worst.map((longest, i) => `${i === 0 ? 'no writes  ' : '           '} ${pauseOf(longest, faults)}`),
     `minority    ${minorityLine(report)}`,
     `one fault   ${oneFaultLine(report)}`,
@@ -45,13 +45,14 @@ export function summaryOf(report: Report): string[] {
 
 function minorityLine({ ranges, faults }: Report): string {
   const [worst] = ranges.flatMap(owedOutages).sort((a, b) => lengthOf(b) - lengthOf(a));
-  if (worst === undefined) return 'no shard was away for a second while most of its replicas were well';
-  return `away the longest while most replicas were well: ${pauseOf(worst, faults)}`;
+  if (worst === undefined)
+    return 'no outage of a second or more while a majority of the replicas were healthy';
+  return `longest outage while a majority of the replicas were healthy: ${pauseOf(worst, faults)}`;
 }
 
 function oneFaultLine({ oneFault }: Report): string {
-  if (oneFault === null) return 'no shard was away for a second while just one fault was on';
-  return `away the longest while just one fault was on: ${pauseOf(oneFault.longest, [oneFault.fault])}`;
+  if (oneFault === null) return 'no outage of a second or more while only one fault was active';
+  return `longest outage while only one fault was active: ${pauseOf(oneFault.longest, [oneFault.fault])}`;
 }
 
 /** The availability in percent, counting only the outages that are long enough to report. */
@@ -63,7 +64,7 @@ function shareOf({ ranges, durationMs }: Report): string {
 /** Covers every slot range. */
 export function pausesOf({ ranges, faults }: Report): string[] {
   return [
-    'longest time without an acknowledged write, and the faults that were on:',
+    'longest time without an acknowledged write, and the faults that were active:',
     ...ranges.map((range) => `  ${describeSlots(range)}, ${pauseOf(range.longest, faults)}`),
   ];
 }
@@ -73,7 +74,7 @@ function pauseOf(longest: Outage, faults: readonly ReportedFault[]): string {
   const { shard, hurt, replicas } = longest;
   const words = [
     `shard ${shard}: ${(lengthOf(longest) / 1000).toFixed(1)} s from ${clockOf(longest.fromMs)} on`,
-    hurt > 0 ? `${hurt} of its ${replicas} replicas hurt` : 'none of its replicas hurt',
+    hurt > 0 ? `${hurt} of its ${replicas} replicas affected` : 'none of its replicas affected',
   ];
   return on.length === 0 ? words.join(', ') : `${words.join(', ')} (${on.join(', ')})`;
 }

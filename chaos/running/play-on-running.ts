@@ -59,7 +59,7 @@ export interface Target {
 
 export function readRunningOptions(flags: ChaosFlags, drawSeed: () => number): RunningOptions {
   for (const name of ['nodes', 'tier', 'secure'] as const)
-    if (flags[name] !== undefined) throw new UsageError(`--${name} is not for a running cluster`);
+    if (flags[name] !== undefined) throw new UsageError(`--${name} can't be used with a running cluster`);
   return {
     seconds: 60 * numberOf(flags.minutes ?? '5', 0.1, 600, 'minutes'),
     seed: flags.seed === undefined ? drawSeed() : wholeOf(flags.seed, 0, 2 ** 32 - 1, 'seed'),
@@ -79,7 +79,7 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
       process.exit(INTERRUPTED);
     }
     run.isInterrupted = true;
-    note('interrupted: undoing the faults and deleting the keys; another Ctrl-C ends at once');
+    note('interrupted: undoing the faults and deleting the keys; press Ctrl-C again to exit immediately');
   };
   for (const signal of SIGNALS) process.on(signal, interrupt);
   target.print(`seed: ${options.seed}`);
@@ -134,14 +134,14 @@ class RunOnRunning {
   }
 
   tellWhatIsLeft(): void {
-    for (const command of this.leftOver) note(`left for you to undo: ${command}`);
+    for (const command of this.leftOver) note(`to undo manually: ${command}`);
   }
 
   /** Returns null if the run was interrupted. */
   async play(): Promise<Evidence | null> {
     const { cluster, keys, attempts, nowMs } = this;
     const first = await cluster.look();
-    if (first === null) throw new Error(`no node tells of the cluster: ${cluster.lastFailure}`);
+    if (first === null) throw new Error(`no node reports the cluster status: ${cluster.lastFailure}`);
     note(`cluster ${first.clusterId}; all keys of this run begin with ${keys.prefix}`);
     const addresses = await this.respAddresses(first);
     const workloads = this.options.workloads.filter((name) => name !== 'transaction' || addresses.length > 0);
@@ -190,16 +190,18 @@ class RunOnRunning {
     floor.isOver = true;
     watch.end();
     // A stalled node would block some clients forever.
-    if ((await attempts.run('ending the clients', Promise.all(clients), LOOK_MS)) === null)
+    if ((await attempts.run('stopping the clients', Promise.all(clients), LOOK_MS)) === null)
       cluster.disconnect();
     const durationMs = nowMs();
     for (const kind of kinds)
       if (!this.faults.played.some((fault) => fault.kind === kind))
-        this.unchecked.push(`fault ${kind}: ${this.faults.obstacles.get(kind) ?? 'its turn did not come'}`);
+        this.unchecked.push(
+          `fault ${kind}: ${this.faults.obstacles.get(kind) ?? 'the run ended before it was injected'}`,
+        );
     if (this.isInterrupted) return null;
 
-    note('waiting until the cluster is at rest, and reading once more');
-    const last = await this.look('coming to rest', () => this.atRest(first));
+    note('waiting for the cluster to settle, then running the final reads');
+    const last = await this.look('settling', () => this.atRest(first));
     const lastReads = await this.look('the last reads', () => readLastly(floor, () => this.members()));
     const told = await this.look('catching up with the watch', () => watcher.finish());
     const events = told?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
@@ -215,7 +217,7 @@ class RunOnRunning {
       },
       keyWatch: told && { writes: told.writes, events },
       cluster: last,
-      zombies: await this.look('looking for zombies', () => this.zombies()),
+      zombies: await this.look('checking for zombie replicas', () => this.zombies()),
       differences: await this.look('comparing replicas', () =>
         cluster.verify(shardsWithSlots((last ?? first).shards).map(({ id }) => id)),
       ),
@@ -256,8 +258,9 @@ class RunOnRunning {
     const { cluster, unchecked } = this;
     const { faults } = this.options;
     if ((await cluster.setting('eviction.policy')) !== 'none')
-      note('this cluster may evict: if its memory gets full, an evicted key looks like a lost write');
-    if (faults.length === 0) unchecked.push('availability: the harness does not know what you damaged');
+      note('this cluster may evict keys: if its memory fills up, an evicted key looks like a lost write');
+    if (faults.length === 0)
+      unchecked.push('availability: the harness does not know which faults you injected');
     if (!faults.includes('membership') || (await cluster.setting('rebalance')) === 'auto') return faults;
     unchecked.push('fault membership: rebalance is manual, so a drained node would stay empty');
     return faults.filter((kind) => kind !== 'membership');
@@ -270,7 +273,9 @@ class RunOnRunning {
     );
     const open = members.filter((_, i) => tried[i]?.status === 'fulfilled');
     if (open.length === 0)
-      this.unchecked.push("Redis' protocol and transactions: no node lets the harness in by it");
+      this.unchecked.push(
+        "Redis' protocol and transactions: no node accepts a Redis connection from the harness",
+      );
     return open.map(({ addresses }) => addresses.resp);
   }
 
@@ -290,7 +295,7 @@ class RunOnRunning {
       last = { ...seen, plans: seen.plans.filter(({ id }) => !first.plans.some((old) => old.id === id)) };
       return this.isInterrupted || last.plans.every(isEnded);
     };
-    await until(isAtRest, 'every plan has ended', LOOK_MS);
+    await until(isAtRest, 'every plan has finished', LOOK_MS);
     return last;
   }
 

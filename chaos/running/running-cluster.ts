@@ -94,12 +94,12 @@ export class RunningCluster {
   /** Describes the outdated state that nodes currently have. */
   async zombies(): Promise<string[]> {
     const seen = await this.look();
-    if (seen === null) return ['no node tells of the cluster'];
+    if (seen === null) return ['no node reports the cluster status'];
     const nodes: NodeStatus[] = [];
     for (const { id, state, addresses } of seen.nodes) {
       if (state === 'removed') continue;
       const answer = await this.askAt(addresses.grpc, 'status', {}, CALL_MS);
-      if (answer === null) return [`node ${id} does not answer`];
+      if (answer === null) return [`node ${id} does not respond`];
       nodes.push(JSON.parse(answer.json) as NodeStatus);
     }
     return findZombies(nodes, seen.shards);
@@ -116,7 +116,7 @@ export class RunningCluster {
     const reply = await Promise.race([greeting, sleep(CALL_MS, null, { ref: false })]);
     if (typeof reply !== 'string') {
       connecting.then((client) => client.close()).catch(() => undefined);
-      throw new Error(`${address} does not let the harness in`);
+      throw new Error(`${address} rejected the login of the harness`);
     }
     const client = await connecting;
     this.connections.add(client);

@@ -35,12 +35,12 @@ export function checkAvailability(ranges: readonly Omit<RangeReport, 'longest' |
       .filter((outage) => lengthOf(outage) > AWAY_MS_MAX)
       .map((outage) => {
         const [seconds, fromSeconds] = [lengthOf(outage), outage.fromMs].map((ms) => Math.round(ms / 1000));
-        return `shard ${outage.shard} took no write to ${describeSlots(range)} for ${seconds} s from ${fromSeconds} s on, with ${outage.hurt} of its ${outage.replicas} replicas hurt`;
+        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s from ${fromSeconds} s on, with ${outage.hurt} of its ${outage.replicas} replicas affected`;
       }),
   );
   return {
     name: 'availability',
-    holds: `no shard was stuck: away for ${AWAY_MS_MAX / 1000} s while most of its replicas were well`,
+    holds: `no shard was unavailable for ${AWAY_MS_MAX / 1000} s while a majority of its replicas were healthy`,
     problems: firstFew(stuck),
   };
 }

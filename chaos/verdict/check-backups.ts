@@ -84,7 +84,7 @@ export function checkBackups(
     name: 'backups',
     holds:
       `all ${made} backups (${unfinished} more were not finished) and ${restored.length - made} of the archive's ${cuts} cuts were restored, ` +
-      `and each is one moment; in ${complete.length} of them, ${compared} more keys fit their histories`,
+      `and each is a consistent point in time; in ${complete.length} of them, ${compared} more keys fit their histories`,
     problems: firstFew(problems),
   };
 }

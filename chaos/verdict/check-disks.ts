@@ -28,12 +28,14 @@ export function checkDisks(
     for (const { group, replica } of replicas) {
       groups.add(`g${group}`);
       if (!homes.delete(`${node}/${group}/${replica}`))
-        problems.push(`node ${node} keeps replica ${replica} of shard ${group}, which is no member there`);
+        problems.push(
+          `node ${node} keeps replica ${replica} of shard ${group}, which is not a member of that shard`,
+        );
     }
     for (const file of files) {
       const [folder = '', name = ''] = file.split('/');
       if (!groups.has(folder))
-        problems.push(`node ${node} keeps checkpoints/${file}, of a replica that it has not`);
+        problems.push(`node ${node} keeps checkpoints/${file}, which belongs to none of its replicas`);
       else if (name.startsWith('tmp-')) problems.push(`node ${node} left checkpoints/${file} half written`);
     }
   }
@@ -43,7 +45,7 @@ export function checkDisks(
   }
   return {
     name: 'disks',
-    holds: `the nodes keep the ${replicaCount} replicas that the cluster knows, and nothing half written`,
+    holds: `the nodes store the ${replicaCount} replicas that the cluster lists, and no partially written files`,
     problems: firstFew(problems),
   };
 }

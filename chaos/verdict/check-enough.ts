@@ -77,7 +77,8 @@ export function checkEnough(
     .map(([name, rate]) => `only ${rate.toFixed(1)} operations a second of "${name}" were acknowledged`);
   if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
     problems.push(`only ${nearHits} near hits relied on the watch`);
-  if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
+  if (events < (WATCH_EVENTS_MIN * durationMs) / 1000)
+    problems.push(`the watch delivered only ${events} changes`);
   if (Math.min(...deliveries) < (DELIVERIES_MIN * durationMs) / 1000)
     problems.push(`one kind of queue delivered only ${Math.min(...deliveries)} jobs`);
   for (const [kind, count] of transactions)
@@ -89,7 +90,7 @@ export function checkEnough(
     );
   return {
     name: 'enough',
-    holds: `clients were acknowledged ${perSecond} operations a second, and some of each workload`,
+    holds: `${perSecond} operations a second were acknowledged, including some from each workload`,
     problems,
   };
 }

@@ -10,8 +10,8 @@ export function checkFeeds(found: FeedFindings): Check {
   return {
     name: 'feeds',
     holds:
-      `${events} events came in order, without a gap, across ${moves} changes of node; ${resyncs} times a reader was too ` +
-      `late and took a state; the copies are what ${compared} replicas hold`,
+      `${events} events came in order, without a gap, across ${moves} changes of node; ${resyncs} times a reader fell ` +
+      `behind and reloaded the full state; the copies match ${compared} replicas`,
     problems: firstFew(problems),
   };
 }

@@ -17,7 +17,7 @@ export function checkHandOvers(plans: readonly PlanSpan[], faults: readonly Repo
   const overlapped = handOvers.filter((plan) => during(faults, plan).some(hurtsNode)).length;
   return {
     name: 'hand-overs',
-    holds: `${handOvers.length} splits, merges and slot moves ran, ${overlapped} of them while a node was hurt, and ${aborted} were aborted`,
+    holds: `${handOvers.length} splits, merges and slot moves ran, ${overlapped} of them during a node fault, and ${aborted} were aborted`,
     problems:
       aborted > ABORTED_MAX && aborted === handOvers.length ? [`all ${aborted} hand-overs were aborted`] : [],
   };

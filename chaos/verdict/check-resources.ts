@@ -30,7 +30,7 @@ export function checkMemory(usage: readonly Usage[], memoryMaxBytes: number): Ch
     boundBytes,
     (bytes) => `${Math.round(bytes / MIB)} MiB`,
   );
-  return { name: 'memory', holds: `no node took more than ${worst}`, problems };
+  return { name: 'memory', holds: `no node used more than ${worst}`, problems };
 }
 
 /** `sockets` has each node's count before the first client connected and after the last client disconnected. */
@@ -49,7 +49,7 @@ export function checkHandles(
       problems.push(`node ${node} has ${after} connections without clients; it began with ${before}`);
   return {
     name: 'handles',
-    holds: `no node had more than ${worst}, and connections went with their clients`,
+    holds: `no node had more than ${worst}, and connections closed when their clients left`,
     problems,
   };
 }
@@ -66,7 +66,7 @@ function judge(
     const known = worst.get(sample.node);
     if (known === undefined || figureOf(sample) > figureOf(known)) worst.set(sample.node, sample);
   }
-  if (worst.size === 0) return { worst: 'nothing', problems: ['no process was ever looked at'] };
+  if (worst.size === 0) return { worst: 'nothing', problems: ['no process was ever sampled'] };
   const problems = [...worst.values()]
     .filter((sample) => figureOf(sample) > bound)
     .map(

@@ -23,10 +23,10 @@ export function checkSets(
     if (status === 'ok') acknowledged++;
     if (status === 'ok' && count === null && !evicted.has(member))
       problems.push(`${member} was acknowledged, and is missing`);
-    if (status === 'fail' && count !== null) problems.push(`${member} was refused, and is there`);
+    if (status === 'fail' && count !== null) problems.push(`${member} was rejected, but is present`);
   }
   for (const [member, count] of found) {
-    if (!added.has(member)) problems.push(`${member} is there, and was never added`);
+    if (!added.has(member)) problems.push(`${member} is present, but was never added`);
     else if (count !== '1') problems.push(`${member} was added once, and counts ${count}`);
   }
   return {

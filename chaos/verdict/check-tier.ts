@@ -15,7 +15,7 @@ export function checkTier(pages: readonly string[]): Check {
   const [items, hits, promoted] = [sum('items'), sum('hits_total'), sum('promoted_total')];
   return {
     name: 'tier',
-    holds: `the nodes have ${items} items on disk; since their last starts ${hits} reads found theirs there, and ${promoted} came back`,
+    holds: `the nodes have ${items} items on disk; since their last starts ${hits} reads were served from disk, and ${promoted} items moved back into memory`,
     problems: [
       ...(items === 0 ? ['no item is on disk'] : []),
       ...(hits === 0 ? ['no read found its key on disk'] : []),

@@ -40,11 +40,11 @@ export function checkWatch(
   for (const write of writes)
     if (!told.has(nameOf(write)) && !isExcused(write))
       problems.push(
-        `${nameOf(write)} (shard ${shardsOf(write.key, write).join(' or ')}) was acknowledged, and never told`,
+        `${nameOf(write)} (shard ${shardsOf(write.key, write).join(' or ')}) was acknowledged, but never delivered`,
       );
   return {
     name: 'watch',
-    holds: `${events.length - gaps.length} events came in order, without a repeat, and without a gap but for ${gaps.length} times resync`,
+    holds: `${events.length - gaps.length} events came in order, with no duplicates, and with no gaps except for ${gaps.length} resyncs`,
     problems: firstFew(problems),
   };
 }

@@ -29,7 +29,7 @@ export function findZombies(
     const leaders = here.filter(({ role }) => role === 'leader').map(({ nodeId }) => nodeId);
     const strangers = here.filter(({ replica }) => !members.some((member) => member.replica === replica));
     const problems = strangers.map(
-      ({ nodeId, replica }) => `node ${nodeId} runs replica ${replica} of shard ${id}, which is no member`,
+      ({ nodeId, replica }) => `node ${nodeId} runs replica ${replica} of shard ${id}, which is not a member`,
     );
     if (leaders.length !== 1)
       problems.push(`shard ${id} has ${leaders.length} leaders: nodes ${leaders.join(', ') || 'none'}`);

@@ -62,7 +62,7 @@ export function judge(run: Evidence): Check[] {
 }
 
 export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
-  "disks, memory, handles: they need the nodes' folders and processes",
+  "disks, memory, handles: they need the nodes' data directories and processes",
   "near: tags of near caches are kept outside the run's key prefix",
   "bank, serializable: their keys are outside the run's key prefix",
   'locks: other clients may have transactions in progress',
@@ -124,7 +124,7 @@ function checkZombies(zombies: readonly string[]): Check {
   return {
     name: 'zombies',
     holds:
-      'soon after the healing each shard has one leader, no node runs a removed replica, and the meta group agrees',
+      'soon after the faults ended, each shard has one leader, no node runs a removed replica, and the meta group agrees',
     problems: firstFew(zombies),
   };
 }
@@ -132,7 +132,7 @@ function checkZombies(zombies: readonly string[]): Check {
 function checkReplicas(differences: readonly string[]): Check {
   return {
     name: 'replicas',
-    holds: 'all replicas of each shard hold the same',
+    holds: 'all replicas of each shard hold the same data',
     problems: firstFew(differences),
   };
 }
@@ -141,7 +141,7 @@ export function checkPlans(plans: readonly PlanInfo[]): Check {
   const open = plans.filter((plan) => !isEnded(plan));
   return {
     name: 'plans',
-    holds: 'every plan of the coordinator has ended',
+    holds: 'every coordinator plan has finished',
     problems: firstFew(open.map(({ id, kind, state, note }) => `plan ${id} (${kind}) is ${state}: ${note}`)),
   };
 }

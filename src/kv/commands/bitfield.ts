@@ -193,7 +193,7 @@ const ONLY_READ: readonly string[] = ['RO', 'access'];
 const BITFIELD = {
   arity: -2,
   group: 'bitmap',
-  complexity: 'O(N) for N operations, and for the length of a value that is written',
+  complexity: 'O(N) for N operations, plus the value length for a write',
   run: runBitfield,
 } as const;
 
@@ -206,7 +206,7 @@ export const BITFIELD_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RW access update variable_flags')],
     keyFlags: (args) => (hasWord(args, FIRST_ACTION_AT, WRITING_KINDS) ? READ_AND_WRITTEN : ONLY_READ),
     since: '3.2.0',
-    summary: 'Read and write integers of any number of bits in a value',
+    summary: 'Read and write integers of arbitrary bit width in a value',
     growth: growthOfBitfield,
   },
   {
@@ -216,6 +216,6 @@ export const BITFIELD_COMMANDS: readonly CommandDefinition[] = [
     flags: ['readonly', 'fast'],
     keys: [key(1, 'RO access')],
     since: '6.0.0',
-    summary: 'Read integers of any number of bits in a value',
+    summary: 'Read integers of arbitrary bit width in a value',
   },
 ];

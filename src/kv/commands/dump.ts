@@ -273,7 +273,7 @@ export const DUMP_COMMANDS: readonly CommandDefinition[] = [
     flags: ['readonly'],
     keys: [key(1, 'RO access')],
     tips: ['nondeterministic_output'],
-    summary: 'Get a value in the form that RESTORE takes',
+    summary: 'Serialize a value for RESTORE',
     metric: 'get',
     returnsValues: true,
     run: runDump,
@@ -286,7 +286,7 @@ export const DUMP_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'denyoom'],
     categories: ['keyspace', 'dangerous'],
     keys: [key(1, 'OW update')],
-    summary: 'Set a key to the value of a DUMP',
+    summary: 'Create a key from a DUMP payload',
     growth(growth, args) {
       const reader = payloadOf(args);
       try {

@@ -195,7 +195,7 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     ...INCREMENT,
     id: 243,
     name: 'hincrby',
-    summary: 'Add to the integer in a field of a hash',
+    summary: 'Increment a hash field by an integer',
     run: runHincrby,
   },
   {
@@ -203,7 +203,7 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     id: 244,
     name: 'hincrbyfloat',
     since: '2.6.0',
-    summary: 'Add to the decimal number in a field of a hash',
+    summary: 'Increment a hash field by a decimal number',
     growth: (growth, args) => growth.addElements(1, 2 * (args.end(2) - args.start(2) + SUM_TEXT_BYTES_MAX)),
     run: runHincrbyfloat,
   },
@@ -263,7 +263,7 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     name: 'hstrlen',
     arity: 3,
     since: '3.2.0',
-    summary: 'Get the length of the value of a field',
+    summary: 'Get the length of the value in a hash field',
     run: runHstrlen,
   },
   {
@@ -308,7 +308,7 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     tips: RANDOM,
     since: '2.8.0',
     complexity: 'O(log N) for each call',
-    summary: 'Get some fields and values of a hash, and a cursor for the next call',
+    summary: 'Iterate over the fields and values of a hash with a cursor',
     run: (c) => runMemberScan(c, HASH, 2, putPair),
   },
 ];

@@ -485,7 +485,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     name: 'rename',
     flags: ['write'],
     keys: [key(1, 'RW access delete'), key(2, 'OW update')],
-    summary: 'Rename a key within its shard',
+    summary: 'Rename a key',
     run: (c) => runRename(c, true),
   },
   {
@@ -493,7 +493,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     id: 115,
     name: 'renamenx',
     keys: [key(1, 'RW access delete'), key(2, 'OW insert')],
-    summary: 'Rename a key within its shard, unless the new name is taken',
+    summary: 'Rename a key, unless the new name already exists',
     run: (c) => runRename(c, false),
   },
   {
@@ -527,7 +527,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     ...OBJECT,
     id: 118,
     name: 'object|encoding',
-    summary: "Get Redis' name for how it would store a value",
+    summary: 'Get the name of the encoding that Redis would use for a value',
     run: inspect(putEncoding),
   },
   {
@@ -541,7 +541,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     ...OBJECT,
     id: 120,
     name: 'object|idletime',
-    summary: 'Fails: idle times are not tracked',
+    summary: 'Always fails, because idle times are not tracked',
     run: inspect((c) => putError(c.out, KvError.idleTimeNotMeasured)),
   },
   {

@@ -65,7 +65,7 @@ const PART_STEPS = 200_000;
 /** KEYS fails if it finds more keys, or more bytes of keys. */
 export const KEYS_COUNT_MAX = 1_000_000;
 export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
-export const TOO_MANY_KEYS = 'ERR KEYS found more than one reply may hold; use SCAN';
+export const TOO_MANY_KEYS = 'ERR KEYS matched too many keys for one reply; use SCAN';
 /** The search for a random key skips at most this many expired items. */
 const EXPIRED_PASSED_MAX = 10_000;
 /** The search for a random key takes at most this many steps, which matters for cold items. */
@@ -421,7 +421,7 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     tips: ['nondeterministic_output', 'request_policy:special'],
     since: '2.8.0',
     complexity: 'O(1) for each call, O(N) for all N keys',
-    summary: 'Get some keys, and a cursor for the next call',
+    summary: 'Iterate over keys with a cursor',
     checkAccess: checkScan,
     patternAt: lastMatchAt,
     run: runScan,

@@ -63,5 +63,5 @@ export function isUnservedAclName(name: string): boolean {
 }
 
 export function notServedText(name: string): string {
-  return `ERR command '${name}' is known to Redis but not served by Quorate yet`;
+  return `ERR command '${name}' is a Redis command that Quorate does not support yet`;
 }

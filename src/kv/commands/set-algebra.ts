@@ -231,7 +231,7 @@ export const ALGEBRA_COMMANDS: readonly CommandDefinition[] = [
     ...SETS,
     id: 282,
     name: 'sdiff',
-    summary: 'Get the members of the first set that no other has',
+    summary: 'Get the difference between the first set and the other sets',
     run: (c) => runSets(c, 'diff', false),
   },
   {
@@ -283,7 +283,7 @@ export const ALGEBRA_COMMANDS: readonly CommandDefinition[] = [
     ...COUNTED,
     id: 332,
     name: 'zdiff',
-    summary: 'Get the members of the first sorted set that no other has',
+    summary: 'Get the difference between the first sorted set and the others',
     run: (c) => runSortedSets(c, 'diff', 'reply'),
   },
   {

@@ -191,7 +191,7 @@ export const SET_COMMANDS: readonly CommandDefinition[] = [
     name: 'smismember',
     arity: -3,
     since: '6.2.0',
-    summary: 'Check which of several members a set has',
+    summary: 'Check which of several members are in a set',
     run: runSmismember,
   },
   {
@@ -224,7 +224,7 @@ export const SET_COMMANDS: readonly CommandDefinition[] = [
     tips: RANDOM,
     since: '2.8.0',
     complexity: 'O(log N) for each call',
-    summary: 'Get some members of a set, and a cursor for the next call',
+    summary: 'Iterate over the members of a set with a cursor',
     run: (c) => runMemberScan(c, SET, 1, putMember),
   },
 ];

@@ -128,7 +128,7 @@ function digestOfFound(c: CommandContext): string | null {
 /** Looks up the key in argument 1, after checking the argument that `condition` compares with. */
 function findToCompare(c: CommandContext, condition: Option | undefined, comparedAt: number): boolean {
   if ((condition === 'ifdeq' || condition === 'ifdne') && !/^[0-9a-f]{16}$/i.test(textOf(c.args, comparedAt)))
-    reject(`ERR a digest has exactly ${DIGEST_DIGITS} hexadecimal characters`);
+    reject(`ERR a digest must have exactly ${DIGEST_DIGITS} hexadecimal characters`);
   return comparedAt === 0 ? c.find(1) : c.findString(1);
 }
 
@@ -583,7 +583,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [keysFrom(1, 'RO access')],
     tips: ['request_policy:multi_shard'],
     complexity: 'O(N) for N keys',
-    summary: 'Get the values of several keys at one moment',
+    summary: 'Get the values of several keys atomically',
     acrossShards: 'array',
     metric: 'get',
     returnsValues: true,
@@ -595,7 +595,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'mset',
     keys: [keysFrom(1, 'OW update', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
-    summary: 'Set several keys; atomic within each shard',
+    summary: 'Set several keys atomically',
     acrossShards: 'ok',
     metric: 'put',
     run: runMset,

@@ -21,39 +21,39 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
     'OOM the prefix of the key has reached its memory limit (see quorate rules list); nothing was applied',
   DISK_FULL: 'MISCONF the disk is nearly full, writes are refused; nothing was applied',
   DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
-  TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no settled leader; nothing was applied',
+  TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no stable leader; nothing was applied',
   INVALID_ARGUMENT: 'ERR invalid argument; nothing was applied',
   TOO_LARGE: 'ERR the command is too large; nothing was applied',
-  NOT_INITIALISED: 'CLUSTERDOWN the node belongs to no cluster yet; nothing was applied',
-  ALREADY_INITIALISED: 'ERR the cluster is already initialised; nothing was applied',
+  NOT_INITIALISED: 'CLUSTERDOWN the node is not part of a cluster yet; nothing was applied',
+  ALREADY_INITIALISED: 'ERR the cluster is already initialized; nothing was applied',
   WRONG_CLUSTER: 'CLUSTERDOWN the node belongs to another cluster; nothing was applied',
   REPLICA_REMOVED: 'CLUSTERDOWN the replica was removed from its shard; nothing was applied',
   SESSION_EXPIRED: 'ERR the session has expired; nothing was applied',
-  STALE_COORDINATOR: 'CLUSTERDOWN the order came from an earlier coordinator; nothing was applied',
+  STALE_COORDINATOR: 'CLUSTERDOWN the request came from a previous coordinator; nothing was applied',
   OLD_DATA_DIRECTORY: 'CLUSTERDOWN the node has an outdated data directory; nothing was applied',
   UNAVAILABLE: 'CLUSTERDOWN the shard is not available; nothing was applied',
   NOT_A_NUMBER: 'ERR value is not an integer or out of range',
   OVERFLOW: 'ERR increment or decrement would overflow',
   WRONG_TYPE: 'WRONGTYPE Operation against a key holding the wrong kind of value',
-  TOO_STALE: 'TRYAGAIN the replica here is too far behind and does not reach its leader; nothing was applied',
+  TOO_STALE: 'TRYAGAIN the local replica is too far behind and cannot reach its leader; nothing was applied',
   UNSUPPORTED_VERSION: 'CLUSTERDOWN the node does not know the version of the cluster; nothing was applied',
-  REFUSED: 'ERR refused as things stand; nothing was applied',
+  REFUSED: 'ERR the request is not allowed in the current state; nothing was applied',
   NODE_REMOVED: 'CLUSTERDOWN the node was removed from the cluster; nothing was applied',
   TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
   RESTORING: 'LOADING the cluster is being restored from a backup; nothing was applied',
-  BAD_BACKUP: 'ERR the backup is damaged; nothing was applied',
+  BAD_BACKUP: 'ERR the backup is corrupt; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
-  PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
+  PERMISSION_DENIED: 'NOPERM the user does not have permission for this request; nothing was applied',
   NOT_APPLIED: 'TRYAGAIN the write did not run; nothing was applied',
   SEVERAL_SHARDS: 'ERR a write in a session needs its keys in one shard; nothing was applied',
-  SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
-  QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
+  SESSIONS_FULL: 'TRYAGAIN the shard has reached its limit of session writes; nothing was applied',
+  QUOTA_EXCEEDED: 'TRYAGAIN the user has exceeded a quota; nothing was applied',
   READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 
 /** For a multi-shard command that was applied on only some of its shards. */
-export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN a part of the command was applied, another was not';
+export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN the command was only partially applied';
 
 /** Redis' text for a value that would grow beyond the limit. */
 export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
@@ -71,15 +71,15 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.sessionExpired]: FAILURE_TEXTS.SESSION_EXPIRED,
   [KvError.sessionsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.sequenceAnswered]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
-  [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, its reply was lost',
+  [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, but its reply was lost',
   [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.severalShards]:
     'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
   [KvError.locked]:
-    'TRYAGAIN a key is locked by a transaction across shards; nothing was applied. If this lasts, run: quorate doctor',
+    'TRYAGAIN a key is locked by a transaction across shards; nothing was applied. If this persists, run: quorate doctor',
   [KvError.tooLargeAcrossShards]:
-    'CROSSSLOT the keys are in several shards, and are too many or too large for that: at most 16 MiB of values can go from shard to shard. ' +
+    'CROSSSLOT the keys are in several shards, and are too many or too large: at most 16 MiB of values can be transferred between shards. ' +
     'Nothing was applied. Give the keys a common hash tag, or see: quorate place --help',
   [KvError.notServedYet]:
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
@@ -98,7 +98,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
   [KvError.skipped]:
     'ERR the command hit a bug in the server and was skipped by an operator; nothing was applied',
-  [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were used last',
+  [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were last used',
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
     'between policies at runtime LRU and LFU data will take some time to adjust.',
@@ -111,7 +111,7 @@ export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 export function kvErrorText(error: number, name: string): string {
   // Clients respond to this error by sending the script's text.
   if (error === KvError.scriptMissing && name.startsWith('evalsha')) return NO_SCRIPT;
-  return KV_ERROR_TEXTS[error as KvError] ?? `ERR refused with unknown error ${error}`;
+  return KV_ERROR_TEXTS[error as KvError] ?? `ERR rejected with unknown error ${error}`;
 }
 
 /** The message for a failure. `detail` is human-readable, and may be empty. */

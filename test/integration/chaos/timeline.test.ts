@@ -46,7 +46,7 @@ it('shows what happened, by itself', async (context) => {
   expect(page).toContain('sets: &lt;/script&gt;&lt;b&gt;a&lt;/b&gt; is missing');
   expect(page).toContain('plans: every plan has ended');
   expect(page).toContain('<b>35,420</b>');
-  expect(page).toContain('while just one fault was on, kill of node 2: shard 2, at 0:08');
+  expect(page).toContain('longest outage with only one active fault, kill of node 2: shard 2, at 0:08');
   for (const lane of ['Operations', 'Latency', 'Faults', 'Plans', 'Shards'])
     expect(page).toContain(`class="lane">${lane}</text>`);
   for (const label of [

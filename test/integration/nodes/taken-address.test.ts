@@ -46,7 +46,7 @@ test('until there is a cluster Redis clients hear why nobody serves them, and th
   await until(isWaiting, 'the server waits');
   const early = await RespClient.connect(node.resp);
   const told = (await early.call('GET', 'k')) as ReplyError;
-  expect(told.text).toContain('CLUSTERDOWN the node belongs to no cluster yet');
+  expect(told.text).toContain('CLUSTERDOWN the node is not part of a cluster yet');
   early.close();
   const init = await sandbox.run('init', '--endpoint', node.grpc, '--replicas', '1', '--shards', '1');
   expect(init.code, init.err).toBe(0);

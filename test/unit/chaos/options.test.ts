@@ -47,8 +47,8 @@ test('a run without faults can be requested', () => {
 });
 
 test.each([
-  ['--workload sets', 'there is no "sets": there are register, counter'],
-  ['--faults kil', 'there is no "kil": there are kill'],
+  ['--workload sets', 'unknown value "sets"; valid values are register, counter'],
+  ['--faults kil', 'unknown value "kil"; valid values are kill'],
   ['--nodes 2', '--nodes: expected a number from 3 to 9, not "2"'],
   ['--nodes 3.5', 'a whole number'],
   ['--minutes soon', '--minutes'],

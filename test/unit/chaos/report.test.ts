@@ -149,16 +149,16 @@ test('a slot depends on both shards and the meta group only around its hand-over
 
 test('the summary of a run that passed', () => {
   expect(summaryOf(madeUpReport()).join('\n')).toMatchInlineSnapshot(`
-    "PASSED: all 1 checks held
+    "PASSED: all 1 checks passed
 
     run         seed 7, 3 nodes, 30 s
     operations  35,420 acknowledged, 270 refused, 60 of unknown outcome
-    available   something was acknowledged in 30 of 30 seconds; shards took writes 98.7 % of the time
-    no writes   shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)
-                shard 1: 0.1 s from 0:03 on, none of its replicas hurt
-                shard 3: 0.1 s from 0:03 on, none of its replicas hurt
-    minority    away the longest while most replicas were well: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)
-    one fault   away the longest while just one fault was on: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)
+    available   operations were acknowledged in 30 of 30 seconds; shards accepted writes 98.7 % of the time
+    no writes   shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
+                shard 1: 0.1 s from 0:03 on, none of its replicas affected
+                shard 3: 0.1 s from 0:03 on, none of its replicas affected
+    minority    longest outage while a majority of the replicas were healthy: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
+    one fault   longest outage while only one fault was active: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
     faults      kill 1, partition 1, migrate 1
 
       ok    sets: all 12 acknowledged members are there
@@ -169,14 +169,14 @@ test('the summary of a run that passed', () => {
 
 test('the summary of a run in which no single fault made a shard unavailable', () => {
   expect(summaryOf(madeUpReport({ oneFault: null }))).toContain(
-    'one fault   no shard was away for a second while just one fault was on',
+    'one fault   no outage of a second or more while only one fault was active',
   );
 });
 
 test('every range shows its longest pause next to the active faults', () => {
   expect(pausesOf(madeUpReport())).toHaveLength(5);
   expect(pausesOf(madeUpReport())[2]).toBe(
-    '  slots 4096-8191, shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)',
+    '  slots 4096-8191, shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)',
   );
 });
 

@@ -157,8 +157,8 @@ test.each([
   ['a member lost', { b: '1' }, ['a was acknowledged, and is missing']],
   ['a member twice', { a: '2' }, ['a was added once, and counts 2']],
   ['an unknown one twice', { a: '1', b: '2' }, ['b was added once, and counts 2']],
-  ['a refused one', { a: '1', c: '1' }, ['c was refused, and is there']],
-  ['one that was made up', { a: '1', d: '1' }, ['d is there, and was never added']],
+  ['a refused one', { a: '1', c: '1' }, ['c was rejected, but is present']],
+  ['one that was made up', { a: '1', d: '1' }, ['d is present, but was never added']],
 ])('a set with %s', (_, found, problems) => {
   expect(checkSets(ADDED, new Map(Object.entries(found))).problems).toEqual(problems);
 });
@@ -184,12 +184,12 @@ test.each([
   [
     'a replica that was removed',
     [TIDY, { node: 2, replicas: [{ group: 3, replica: 4 }], files: [] }],
-    ['node 2 keeps replica 4 of shard 3, which is no member there'],
+    ['node 2 keeps replica 4 of shard 3, which is not a member of that shard'],
   ],
   [
     'checkpoints without a replica',
     [{ ...TIDY, files: ['g9/1-1.ckpt'] }],
-    ['node 1 keeps checkpoints/g9/1-1.ckpt, of a replica that it has not'],
+    ['node 1 keeps checkpoints/g9/1-1.ckpt, which belongs to none of its replicas'],
   ],
   ['a temporary file', [{ ...TIDY, files: ['g3/tmp-2'] }], ['node 1 left checkpoints/g3/tmp-2 half written']],
   [
@@ -217,7 +217,7 @@ test('memory and handles above their bounds are reported, with node and time', (
   expect(checkHandles([usage], [{ node: 1, before: 20, after: 90 }]).problems).toEqual([
     'node 1 has 90 connections without clients; it began with 20',
   ]);
-  expect(checkMemory([], memoryMaxBytes).problems).toEqual(['no process was ever looked at']);
+  expect(checkMemory([], memoryMaxBytes).problems).toEqual(['no process was ever sampled']);
 });
 
 test('an open plan is a problem', () => {
@@ -257,7 +257,7 @@ test('a run with few near hits that relied on the watch, or with few events, is 
   const { operations } = historyOf(Array<Step>(1_000).fill({ op: 'get', output: null, key: 'register:1' }));
   expect(checkEnough(operations, ['register'], 10_000, { nearHits: 99, events: 9 }).problems).toEqual([
     'only 99 near hits relied on the watch',
-    'the watch told only 9 changes',
+    'the watch delivered only 9 changes',
   ]);
 });
 
@@ -297,7 +297,7 @@ test('a watch that repeats a change, or leaves one out without a resync that cov
   expect(problems(first, change(5, 'k', 2), third)).toEqual([]);
   expect(problems(first, third, change(5, 'k', 2))).toEqual(['version 5 of k came after 9']);
   expect(problems(first, change(5, null), third)).toEqual([]);
-  expect(problems(first, third)).toEqual(['version 5 of k (shard 1) was acknowledged, and never told']);
+  expect(problems(first, third)).toEqual(['version 5 of k (shard 1) was acknowledged, but never delivered']);
   expect(problems(first, second, second, third)).toEqual(['shard 1 told version 5 (k) after 5']);
   expect(problems(second, first, third)).toHaveLength(1);
   expect(problems(first, second)).toHaveLength(1);
@@ -317,7 +317,7 @@ test('a long stall of a shard is rejected if most of its replicas were healthy',
     checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
   expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, hurt: 2 })).toEqual([]);
   expect(problems(outage)).toEqual([
-    'shard 4 took no write to slots 0-99 for 10 s from 5 s on, with 1 of its 3 replicas hurt',
+    'shard 4 accepted no writes to slots 0-99 for 10 s from 5 s on, with 1 of its 3 replicas affected',
   ]);
 });
 
@@ -383,7 +383,7 @@ test('one leader for each shard, members only and one state of the meta group pa
   expect(find(nodeWith(1), nodeWith(2, { role: 'leader' }))).toContain('shard 1 has 2 leaders: nodes 1, 2');
   expect(find(nodeWith(2))).toContain('shard 1 has 0 leaders: nodes none');
   expect(find(nodeWith(1), nodeWith(2, { replica: 3 }))).toContain(
-    'node 2 runs replica 3 of shard 1, which is no member',
+    'node 2 runs replica 3 of shard 1, which is not a member',
   );
   expect(find(nodeWith(1), nodeWith(2, { group: 7 }))).toContain(
     'node 2 runs a replica of shard 7, which was retired',

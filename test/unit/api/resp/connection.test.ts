@@ -86,7 +86,7 @@ describe('many keys over shards, on a fast listener', () => {
   it('a partially applied write never claims that nothing was applied', () => {
     const { harness, client } = withFailingShard('OVERLOADED');
     expect(harness.ask(client, multibulk('MSET', ...KEYS.flatMap((key) => [key, 'v'])))).toBe(
-      '-OUTCOMEUNKNOWN a part of the command was applied, another was not: TRYAGAIN the node is overloaded (full)\r\n',
+      '-OUTCOMEUNKNOWN the command was only partially applied: TRYAGAIN the node is overloaded (full)\r\n',
     );
   });
 

@@ -55,7 +55,7 @@ describe('unsupported Redis commands', () => {
   ])('%s is reported as unsupported, not as unknown', (command, name) => {
     const harness = new RespHarness();
     expect(harness.ask(harness.connect(), `${command}\r\n`)).toBe(
-      `-ERR command '${name}' is known to Redis but not served by Quorate yet\r\n`,
+      `-ERR command '${name}' is a Redis command that Quorate does not support yet\r\n`,
     );
   });
 });

@@ -388,7 +388,7 @@ test('E198 to a script, a command that is newer than the cluster version is the 
     return [d.applyEntry(entry), d.kv.stateHash()];
   });
   expect(results[0]).toEqual(results[1]);
-  expect(String(results[0]?.[0])).toContain("'lpush' is known to Redis but not served");
+  expect(String(results[0]?.[0])).toContain("'lpush' is a Redis command that Quorate does not support");
 });
 
 test('the bytes of collections match test/golden/kv-types-v1.json', () => {

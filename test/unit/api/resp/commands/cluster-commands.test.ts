@@ -297,7 +297,7 @@ describe('CLUSTER', () => {
     );
     expect(ask(moved, 'CLUSTER', 'nope')).toBe("-ERR unknown subcommand 'nope'. Try CLUSTER HELP.\r\n");
     expect(ask(moved, 'CLUSTER', 'MEET', 'h', '1')).toContain(
-      "'cluster|meet' is known to Redis but not served",
+      "'cluster|meet' is a Redis command that Quorate does not support",
     );
   });
 });

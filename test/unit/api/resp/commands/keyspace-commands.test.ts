@@ -74,7 +74,7 @@ describe('KEYS', () => {
     const harness = new RespHarness({ outputBytesMax: 64 * 1024 }, new KvGateway(4));
     const client = harness.connect();
     put(harness, client, names('key:', 5_000));
-    const error = '-ERR KEYS found more than one reply may hold; use SCAN\r\n';
+    const error = '-ERR KEYS matched too many keys for one reply; use SCAN\r\n';
     expect(harness.ask(client, multibulk('KEYS', '*'))).toBe(error);
     expect(harness.ask(client, multibulk('KEYS', '*'), LAST)).toBe(error);
     expect(bulks(harness.ask(client, multibulk('KEYS', 'key:1*')))).toHaveLength(1_111);

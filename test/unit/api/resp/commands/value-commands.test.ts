@@ -80,7 +80,7 @@ it('SET and DELEX take conditions on the value or its digest', () => {
   expect(ask('SET', 'k', 'v', 'NX', 'IFEQ', 'a')).toBe(syntax);
   expect(ask('SET', 'k', 'v', 'IFEQ', 'a', 'XX')).toBe(syntax);
   expect(ask('DELEX', 'k', 'EQ', 'a')).toBe(syntax);
-  const noDigest = '-ERR a digest has exactly 16 hexadecimal characters\r\n';
+  const noDigest = '-ERR a digest must have exactly 16 hexadecimal characters\r\n';
   expect(ask('SET', 'k', 'v', 'IFDEQ', 'b6acb9d84a38ff7g')).toBe(noDigest);
   expect(ask('DELEX', 'k', 'IFDNE', 'b6acb9d84a38ff7')).toBe(noDigest);
 });

@@ -21,7 +21,7 @@ describe('E134 a rejected transaction applies nothing, and each command gets one
     expect(harness.ask(client, sent)).toBe(`+OK\r\n${NOT_RUN}${ABORTED}$-1\r\n`);
     expect(harness.gateway.submitted).toBe(1);
     expect(harness.ask(client, multibulk('EVAL', "return redis.call('incr', 'n')", '0'))).toMatch(
-      /^-ERR command 'incr' is known to Redis but not served/,
+      /^-ERR command 'incr' is a Redis command that Quorate does not support/,
     );
   });
 

@@ -248,7 +248,7 @@ describe('with keys in several shards, on a fast listener', () => {
     const client = harness.connect(true, 'forward', true);
     harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
     expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 2', 'EXEC')).toMatch(
-      /\|-OUTCOMEUNKNOWN a part of the command was applied, another was not: /,
+      /\|-OUTCOMEUNKNOWN the command was only partially applied: /,
     );
     expect(ask(harness, client, 'MULTI', 'GET a', 'SET b 2', 'EXEC')).toMatch(
       /\|-CLUSTERDOWN [^|]*nothing was applied\|$/,
