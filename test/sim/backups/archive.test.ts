@@ -85,7 +85,7 @@ test('H10 the versions of a restored cluster are above all in the archive, also 
   ]);
 });
 
-test('H9 the archive goes on through a split, a merge, a lost leader and a new backup, and each cut is restored', async () => {
+test('H9 the archive continues through a split, a merge, a leader failure and a new backup, and every cut can be restored', async () => {
   const world = new ReshardingWorld(2, 5);
   const keys = world.fill('key:', 100);
   const expected = [world.contents(keys)];
@@ -209,7 +209,7 @@ test('H11 a node that is short of disk space keeps no log for the archive, which
   expect(await contentsAt(world, cuts.slice(1), keys)).toEqual([world.contents(keys)]);
 });
 
-test('E240 a damaged or missing file of the archive is refused before any write, naming the last intact cut', async () => {
+test('E240 a corrupt or missing archive file is rejected before any write, and the error names the last intact cut', async () => {
   const world = new BackupWorld(2, 9, undefined, ONE_NODE);
   const write = (): unknown => world.fill('key:', 10);
   const { cuts } = await world.archive('', [write, write, write]);
@@ -261,7 +261,7 @@ test('E241 H8 with --keep and a key, every listed cut can be restored, and new b
   );
 });
 
-test('H12 two writers in one target keep out of each other, and an archive whose backup was removed begins another', async () => {
+test('H12 two writers to one target do not interfere, and an archive whose backup was removed starts a new one', async () => {
   const world = new BackupWorld(1, 11, undefined, ONE_NODE);
   const keys = world.fill('key:', 10);
   const other = world.quorate('backup create backups');
@@ -291,7 +291,7 @@ test("H12 another command's --keep spares an archive that is taking cuts, and re
   expect([await statesOf(world), world.store.find('.cut')]).toEqual([['complete'], '']);
 });
 
-test('H12 the --keep of plain backups removes no archive, and that of an archive no plain backup', async () => {
+test('H12 --keep on plain backups removes no archive, and --keep on an archive removes no plain backup', async () => {
   const world = new BackupWorld(1, 15, undefined, ONE_NODE);
   const { cuts } = await world.archive('', [() => undefined]);
   world.run(11_000);
@@ -308,7 +308,7 @@ test('H10 after a second restore of the same archive, versions are above those o
     const copy = new BackupWorld(1, seed, old.store, ONE_NODE);
     copy.run(seed * 2000);
     if (seed === 18) {
-      // The newest backup is now of another cluster, which didn't exist at that time.
+      // The newest backup now belongs to another cluster, which didn't exist at that time.
       const { err } = await copy.quorate(`restore backups --at ${cuts[1]?.cutMs}`);
       expect(err).toMatch(new RegExp(`backups from other clusters.*\n.*--backup ${cuts[1]?.id} `));
     }
@@ -355,7 +355,7 @@ test('H3 killed at any step, an archive leaves only cuts that can be restored', 
   for (let steps = 18, cuts = 0; cuts < 2; steps++) {
     world.store.files.clear();
     const sleep = (ms: number): Promise<void> => {
-      // A pause counts as a step, or the command would retry its target for ever.
+      // A pause counts as a step. Otherwise the command would retry its target forever.
       world.beforeCall('status', '', {});
       world.ask(['INCR', 'counter']);
       return Promise.resolve(world.run(ms));

@@ -19,7 +19,7 @@ function isLaterPiece(method: string, request: unknown): boolean {
   );
 }
 
-test('all types come back in a cluster with other shards, from checkpoints and logs', async () => {
+test('all data types are restored from checkpoints and logs into a cluster with different shards', async () => {
   const source = new BackupWorld(2, 1, undefined, { nodes: 1 });
   source.ask(
     ['RPUSH', 'list', ...LARGE],

@@ -45,7 +45,7 @@ test('H1 a backup under load has every write that was acknowledged before it', a
   expect(writer.errors).toEqual([]);
 });
 
-test('H1 a replica that has missed writes gives no old state for a new one', async () => {
+test('H1 a replica that missed writes does not supply stale state to a backup', async () => {
   const world = new BackupWorld(1, 3);
   const keys = world.fill('old:', 5);
   const leader = world.leaderOf(1);
@@ -91,7 +91,7 @@ test('H2 a backup replays the writes between its checkpoints and its cut: script
   expect(copy.ask(['SELECT', '7'], ['GET', 'key:6']).join()).toContain('seven');
 });
 
-test('H2 a backup whose files give another state than the cluster had is refused', async () => {
+test('H2 a backup is rejected if its files produce a state that differs from the original', async () => {
   const world = new BackupWorld(1, 4, undefined, { nodes: 1 });
   world.fill('key:', 5);
   await world.json(CREATE);
@@ -103,7 +103,7 @@ test('H2 a backup whose files give another state than the cluster had is refused
   expect([(await world.quorate('restore backups --into a:')).code, world.number('DBSIZE')]).toEqual([1, 5]);
 });
 
-test('a schedule keeps its number of backups, and goes on after a failure', async () => {
+test('a schedule keeps the configured number of backups and continues after a failure', async () => {
   const world = new BackupWorld(1, 5);
   world.fill('key:', 10);
   const listeners = new Set<() => void>();
@@ -144,7 +144,7 @@ test('--keep leaves the backup alone that another command is still writing, and 
   expect([await states(world), store.files.size]).toEqual([['complete', 'complete', 'complete'], 9]);
 });
 
-test('the rate is held, and progress is shown', async () => {
+test('the rate limit is enforced and progress is shown', async () => {
   const world = new BackupWorld(2, 6);
   world.fill('key:', 300, 1000);
   const beganMs = world.loop.now();
@@ -154,7 +154,7 @@ test('the rate is held, and progress is shown', async () => {
   expect(out).toMatch(/300 keys in 2 shards.* read at (9|10)\.\d KiB\/s/);
 });
 
-test('H3 a full target, and one that loses a file, end the backup with a message and leave nothing', async () => {
+test('H3 a backup to a target that is full or loses a file fails with a message and leaves nothing behind', async () => {
   const world = new BackupWorld(2, 7);
   const { store } = world;
   world.fill('key:', 100);
@@ -180,7 +180,7 @@ test('H3 a full target, and one that loses a file, end the backup with a message
   expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 100 });
 });
 
-test('H4 a slow target holds up no client, and the log is kept while newer checkpoints are written', async () => {
+test('H4 a slow target blocks no client, and the log is kept while newer checkpoints are written', async () => {
   const world = new BackupWorld(1, 8, undefined, { checkpointEntries: 16 });
   const keys = world.fill('key:', 600, 1000);
   let checkpoints = 0;
@@ -195,7 +195,7 @@ test('H4 a slow target holds up no client, and the log is kept while newer check
   expect([checkpoints, (await restored(world)).contents(keys)]).toEqual([1, world.contents(keys)]);
 });
 
-test('H4 a backup goes on while its node is killed, a node joins and replicas move', async () => {
+test('H4 a backup continues while its node is killed, a node joins and replicas move', async () => {
   const world = new BackupWorld(3, 9);
   const keys = world.fill('key:', 1200, 1000);
   const before = world.contents(keys);
@@ -234,7 +234,7 @@ test('a node that is short of disk space writes no checkpoint for a backup, and 
   expect(asked.slice(2)).toEqual([leader.settings.grpc]);
 });
 
-test('H3 killed at any step, a backup is whole or unfinished, and no older one is harmed', async () => {
+test('H3 a backup that is killed at any step is either complete or unfinished, and older backups stay intact', async () => {
   const world = new BackupWorld(2, 10);
   let steps = 0;
   for (let isKilled = true; isKilled; steps++) {

@@ -1,4 +1,7 @@
-/** The cut: one moment of all shards, whatever clocks, leaders, transactions and hand-overs do (docs/decisions/0117-cuts.md). */
+/**
+ * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and hand-overs
+ * (docs/decisions/0117-cuts.md).
+ */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
@@ -37,7 +40,9 @@ function beginCut(world: BackupWorld, clusterId: string): () => Cut | ControlFai
   };
 }
 
-/** Sends each command when the one before it is answered, for ever. Returns the number of answers so far. */
+/**
+ * Sends commands forever, each after the reply to the previous one. The returned function counts the replies so far.
+ */
 function keepWriting(world: BackupWorld, via: Machine, commandOf: (n: number) => string[]): () => number {
   const replies = new RespReplies();
   let count = 0;
@@ -73,7 +78,7 @@ async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record
 const backUp = async (world: BackupWorld): Promise<{ id: string; pauseMs: number }> =>
   world.json('backup create backups');
 
-test('E236 H1 no cut has a write without the one that was acknowledged before it, although a clock is behind', async () => {
+test('E236 H1 a cut that includes a write also includes earlier acknowledged writes, even if a clock is behind', async () => {
   const world = new BackupWorld(2, 1);
   world.run(5_000);
   // `{b}` is in shard 1, and `{a}` in shard 2.
@@ -88,7 +93,7 @@ test('E236 H1 no cut has a write without the one that was acknowledged before it
   }
 });
 
-test('E237 H13 if the node that takes a cut dies between the rounds, reads go on, and writes do within 200 ms', () => {
+test('E237 H13 if the node taking a cut dies between rounds, reads continue and writes resume within 200 ms', () => {
   const world = new BackupWorld(3, 2);
   world.run(5_000);
   const taker = world.leaderOf(0);
@@ -114,7 +119,7 @@ test('E237 H13 if the node that takes a cut dies between the rounds, reads go on
   expect(writes()).toBeGreaterThan(before[0]);
 });
 
-test('E237 a leader that was replaced without knowing it gives no cut', () => {
+test('E237 a stale leader does not provide a cut', () => {
   const world = new BackupWorld(3, 3);
   world.run(5_000);
   const shard = must(

@@ -1,4 +1,7 @@
-/** Backups, restores, exports and imports as jobs of the HTTP API: with failing nodes, damaged bodies, and clients that stall or leave. */
+/**
+ * Backups, restores, exports and imports as HTTP API jobs, with failing nodes, corrupt bodies, and clients that stall
+ * or disconnect.
+ */
 import { readFileSync } from 'node:fs';
 import { pack } from 'tar-stream';
 import { expect, test } from 'vitest';
@@ -55,7 +58,7 @@ async function stalled(world: HttpWorld) {
   return { call, asked, serving, read: request as ControlMethods['backupRead']['request'] };
 }
 
-test('G8 H4 a download goes on when the node that serves a shard is killed, and a cluster of another shape gets all keys', async () => {
+test('G8 H4 a download continues when the node serving a shard is killed, and restores all keys into a different topology', async () => {
   const { source, keys, contents } = await filled(1, 3);
   const { call, serving } = await stalled(source);
   source.cluster.crash(serving, 'kill');
@@ -117,7 +120,7 @@ test.each(['leaves', 'stalls'])(
   },
 );
 
-test('G10 H6 nothing is restored from a body that is cut off, damaged, no archive, or too large for the disk', async () => {
+test('G10 H6 nothing is restored from a body that is truncated, corrupt, not an archive, or too large for the disk', async () => {
   const { archive } = await filled(4);
   const copy = new HttpWorld(1, 5, 1);
   const manifestAt = Buffer.from(archive).lastIndexOf('{\n  "format"') - BLOCK_BYTES;
@@ -148,7 +151,7 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
   expect([copy.number('DBSIZE'), copy.nodesOutside.openFiles]).toEqual([0, 0]);
 });
 
-test('G9 H7 a restore whose client has left can be given up, or goes on at another node', async () => {
+test('G9 H7 a restore whose client disconnected can be aborted, or resumed on another node', async () => {
   const { archive, keys, contents } = await filled(6);
   const copy = new HttpWorld(2, 7);
   const interrupt = async (): Promise<void> => {

@@ -1,4 +1,6 @@
-/** `quorate restore` against simulated clusters: other shapes, prefixes, times to live, bad backups, and interruptions. */
+/**
+ * `quorate restore` against simulated clusters: different topologies, prefixes, TTLs, bad backups, and interruptions.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -69,7 +71,7 @@ test('H5 a new cluster of another shape gets keys, databases, settings, rules an
   ]);
 });
 
-test('a prefix comes back into a running cluster, with times to live kept or rebased', async () => {
+test('a prefix is restored into a running cluster, with TTLs kept or rebased', async () => {
   const world = new BackupWorld(3, 3);
   world.fill('cart:', 20);
   world.fill('user:', 20);
@@ -100,7 +102,7 @@ test('a prefix comes back into a running cluster, with times to live kept or reb
   expect(world.ask(['GET', 'cart:2']).join()).toContain('cart:2');
 });
 
-test('H6 a flipped bit, a lost file and a manifest of another version are named, and nothing is written', async () => {
+test('H6 a flipped bit, a missing file and a manifest of another version are reported, and nothing is written', async () => {
   const { source, store, copy } = await backedUp(40, 10, 1, 1);
   source.beforeCall = (method) => void (method === 'backupCut' && source.fill('key:', 10, 20));
   await source.json('backup create backups --keep 1');
@@ -146,7 +148,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   ]);
 });
 
-test('H7 killed at any step, a restore leaves a cluster that is empty, closed or whole; it goes on, or is given up', async () => {
+test('H7 a restore that is killed at any step leaves the cluster empty, closed or complete, and can be resumed or aborted', async () => {
   const { copy, keys, contents } = await backedUp(60);
   const empty = copy.contents(keys);
   const seen = new Set<string>();
@@ -179,7 +181,7 @@ test('H7 killed at any step, a restore leaves a cluster that is empty, closed or
   expect([...seen].sort()).toEqual(['aborted', 'closed', 'empty', 'whole']);
 });
 
-test('H7 a restore survives the loss of leaders, and a batch that comes after its end is refused', async () => {
+test('H7 a restore survives leader failures, and a batch that arrives after it finishes is rejected', async () => {
   const { copy, keys, contents } = await backedUp(1500, 500);
   const batches: ControlMethods['restoreShard']['request'][] = [];
   copy.beforeCall = (method, address, request) => {
@@ -252,7 +254,7 @@ test('H7 keys with an expiry do not make up for evicted ones, and a rule that gi
   expect([copy.number('DBSIZE'), copy.number('TTL', 'key:1') > 0]).toEqual([3000, true]);
 });
 
-test('a newer backup of another cluster in the target is not taken unnoticed', async () => {
+test('a newer backup from another cluster in the target is not restored silently', async () => {
   const { source, store, copy } = await backedUp(5, 10, 1, 1);
   const other = new BackupWorld(1, 8, store, { nodes: 1 });
   other.run(source.loop.now() + 60_000);
@@ -304,7 +306,7 @@ test('a restore fails if the cluster has evicted keys that have an expiry', asyn
   );
 });
 
-/** Changes the record of the restore as another run of the command would. Returns the refusal, or 'ok'. */
+/** Changes the restore record as another run of the command would. Returns the rejection, or 'ok'. */
 function setRecord(world: BackupWorld, expected: string, restore: RestoreState | null): string {
   let answer = '';
   const request = { action: 'set', expected, restore, users: new Uint8Array(0) } as const;
@@ -401,7 +403,7 @@ test('H8 an encrypted backup shows no key, and needs its key for everything but 
   expect(copy.contents(keys)).toBe(source.contents(keys));
 });
 
-test('backups and restores need their rights', async () => {
+test('backups and restores require permissions', async () => {
   const { source } = await backedUp(5, 10, 1, 1);
   source.ask(['ACL', 'SETUSER', 'default', '-quorate|backup', '-quorate|restore']);
   expect((await source.quorate('backup create backups')).err).toContain(

@@ -1,4 +1,4 @@
-/** What the balancing policy does and leaves undone, in small modeled clusters. */
+/** What the balancing policy changes and what it leaves alone, in small modeled clusters. */
 import { expect, test } from 'vitest';
 import { must, SLOT_COUNT } from '../../../src/base/index.js';
 import { planHandOvers } from '../../../src/coordinator/planning/hand-over-requests.js';
@@ -139,7 +139,7 @@ test('a hot slot is isolated by two splits, and then left alone', () => {
   expect(model.decisions.at(-1)).toMatch(/^not splitting shard \d: .* nearly all of that is in one slot$/);
 });
 
-test('errors of measurement do not split the shard of a node that is just below the limit', () => {
+test('measurement errors do not split the shard of a node that is just below the limit', () => {
   const model = new LoadModel({ nodes: 3, shards: 3, settings: AUTO });
   // The idle node keeps the cluster uneven.
   model.setShardLoads(({ id }) => 500 * must([113, 107, 80][id - 1], 'a load'));

@@ -1,4 +1,7 @@
-/** Each kind of automatic change with whole nodes in simulated time, under real commands. Windows are short, and limits low. */
+/**
+ * Each kind of automatic change, with complete nodes and real commands in simulated time. Windows are short and limits
+ * are low.
+ */
 import { expect, test } from 'vitest';
 import { hasSlot, hasSlots, must, slotOfKey } from '../../../src/base/index.js';
 import type { MetaShard } from '../../../src/meta/index.js';

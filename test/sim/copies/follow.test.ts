@@ -93,7 +93,7 @@ test.each([1, 2])(
   },
 );
 
-test('I3 a follower goes on at its position; behind the window, without its file, or after a flush it also deletes', () => {
+test('I3 a follower resumes at its position, and also deletes keys if it fell behind the window, lost its file or saw a flush', () => {
   const world = new FollowingWorld(3);
   return world.play(async (source, target) => {
     await world.write(source, many(1500, 'a', '1'));
@@ -122,7 +122,7 @@ test('I3 a follower goes on at its position; behind the window, without its file
   });
 });
 
-test('a cluster with keys is not overwritten unasked, and a second follower ends the first', () => {
+test('a cluster with keys is not overwritten without confirmation, and a second follower stops the first', () => {
   const world = new FollowingWorld(4);
   return world.play(async (source, target) => {
     await Promise.all([source.set('theirs', 1), world.write(target, [stateOf('ours', '1', 9)])]);
@@ -143,7 +143,7 @@ test('a cluster with keys is not overwritten unasked, and a second follower ends
   });
 });
 
-test('I4 without its source a cluster is promoted only by force, and says what it has', () => {
+test('I4 promoting a cluster without its source requires force, and reports what the cluster has', () => {
   const world = new FollowingWorld(5);
   return world.play(async (source, target) => {
     await source.set('a', 1);
@@ -225,7 +225,7 @@ test('a value that grows beyond one write, and then beyond one message, is copie
   });
 });
 
-test('a node of another cluster at the address of the source is not believed', () => {
+test('a node of another cluster at the source address is not trusted', () => {
   const world = new FollowingWorld(6);
   return world.play(async (source) => {
     const bulk = new BulkClient(source);

@@ -55,7 +55,7 @@ test(
 );
 
 test(
-  'a reason that could break a line of an answer is not accepted',
+  'a reason that could inject a line break into a reply is rejected',
   playing(async (_, world) => expect(await setReadOnly(world, 'a\r\n+OK')).toBe('INVALID_ARGUMENT'), {
     shards: 1,
   }),

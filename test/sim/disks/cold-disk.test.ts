@@ -1,4 +1,4 @@
-/** A node whose cold tier has a disk that is slow, full or damaged. */
+/** A node whose cold tier disk is slow, full or corrupt. */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import type { SimColdDisk } from '../world/cold-disk.js';
@@ -10,7 +10,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const MIB = 1024 * 1024;
 
-/** One node with a rule for all keys. `prepare` gets the disk of each of its lives. */
+/** One node with a rule for all keys. `prepare` is called with the disk at each start. */
 function coldNode(
   prepare: (disk: SimColdDisk) => void = () => undefined,
   rule = 'max-memory=1kb max-disk=1gb',
@@ -34,7 +34,7 @@ function coldNode(
   return { world, machine, disks, ask, untilBack };
 }
 
-test('a slow disk holds up writes, and the loading of a checkpoint, instead of filling the memory', () => {
+test('a slow disk delays writes and checkpoint loading instead of filling memory', () => {
   const { world, machine, disks, ask } = coldNode((disk) => (disk.workMsMax = 1500));
   const keys = Array.from({ length: 48 }, (_, i) => `key ${i}`);
   for (const key of keys) expect(ask('SETRANGE', key, String(MIB / 2), 'x')).toBe(String(MIB / 2 + 1));
@@ -62,7 +62,7 @@ test('a write for which the leader frees no memory in time goes to disk, and is 
   expect(kv.itemCount).toBeLessThanOrEqual(107);
 });
 
-test('a node ends when that disk is full, and has all keys after its next start', () => {
+test('a node exits when the cold tier disk is full, and has all keys after a restart', () => {
   const { machine, disks, ask, untilBack } = coldNode();
   machine.faultsDue = 1;
   must(disks[0], 'disk').failure = Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
@@ -71,7 +71,7 @@ test('a node ends when that disk is full, and has all keys after its next start'
   expect([machine.endedBy, ask('STRLEN', 'key')]).toEqual(['ENOSPC', '3000']);
 });
 
-test('a node ends at a damaged record without applying the write, and applies it once after its next start', () => {
+test('a node exits on a corrupt record without applying the write, and applies it once after a restart', () => {
   const { world, machine, disks, ask, untilBack } = coldNode();
   machine.faultsDue = 1;
   expect(ask('SET', 'key', 'v'.repeat(3000))).toBe('OK');

@@ -1,6 +1,6 @@
 /**
- * A data directory that was copied while its node ran, and is started beside it, in simulated time (decision 0017): the copy
- * ends by name, at every start, and neither the node nor its clients notice anything.
+ * A data directory is copied while its node runs, and the copy is started alongside the node (decision 0017). The copy
+ * exits with a specific error at every start, and neither the node nor its clients are affected.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -12,10 +12,10 @@ import { SimCluster, type Machine } from '../world/cluster.js';
 
 const SHARDS = 4;
 const END_MS_MAX = 10_000;
-/** Far below an election. */
+/** Much shorter than an election. */
 const PAUSE_MS_MAX = 200;
 
-/** A copy may say of its replicas what it likes: the checkers listen to the cluster. */
+/** Ignores the copy's replica events, because the checkers only observe the cluster. */
 const UNHEARD: ReplicaObserver = {
   onRole: () => undefined,
   onAppend: () => undefined,
@@ -41,7 +41,7 @@ function copyOf(
 test.each([
   ['the leader of group 0', 0],
   ['another node', 1],
-])('E121 a copy of %s, taken while it runs, is refused and disturbs nobody', (_, which) => {
+])('E121 a copy of %s, taken while it runs, is rejected and does not disrupt the cluster', (_, which) => {
   const world = new PlainWorld(SHARDS, 31 + which);
   const leader = world.leaderOf(0);
   const original = which === 0 ? leader : world.cluster.machines.find((machine) => machine !== leader);

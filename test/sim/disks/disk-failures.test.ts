@@ -1,6 +1,7 @@
 /**
- * The table "Failing disks" of docs/internals/spec.md on whole nodes: what is found, what the node does, and what an operator
- * sees. The safety checkers watch throughout, and at the end every acknowledged write is there.
+ * Tests the "Failing disks" table in docs/internals/spec.md on complete nodes: what is detected, what the node does,
+ * and what an operator sees. The safety checkers run throughout, and every acknowledged write must be present at the
+ * end.
  */
 import { expect, test } from 'vitest';
 import { META_GROUP, Prng } from '../../../src/base/index.js';
@@ -21,7 +22,7 @@ class DiskScene {
   readonly cluster: SimCluster;
   private readonly network: SimNetwork;
   private readonly checkers = new SafetyCheckers(this.loop);
-  /** What every key holds, by acknowledged writes alone. */
+  /** The value of every key, based only on acknowledged writes. */
   private readonly written = new Map<string, string>();
   private writes = 0;
 
@@ -63,7 +64,7 @@ class DiskScene {
     }
   }
 
-  /** So many writes, asked of one node, each after the answer of the one before; refused ones are asked again. */
+  /** Sends `count` sequential writes to one node, and retries those that are rejected. */
   write(count: number, via: Machine): void {
     const owner = this.loop.owner();
     const replies = new RespReplies();
@@ -89,7 +90,10 @@ class DiskScene {
     stream.destroy();
   }
 
-  /** Writes on one connection until it breaks; what was open then may be there or not. Answers how many were answered. */
+  /**
+   * Writes on one connection until it breaks. A write in flight at that point may or may not be applied. The returned
+   * function counts the replies.
+   */
   keepWriting(via: Machine, lane: number): () => number {
     const owner = this.loop.owner();
     const replies = new RespReplies();
@@ -119,7 +123,7 @@ class DiskScene {
     return () => count;
   }
 
-  /** Every acknowledged write is there, read through one node. */
+  /** Checks that every acknowledged write can be read through this node. */
   readAll(via: Machine): void {
     const owner = this.loop.owner();
     const replies = new RespReplies();
@@ -177,7 +181,7 @@ class DiskScene {
   }
 }
 
-test('E58 a damaged newest checkpoint: the older one and the log serve, and the replica is not suspect', () => {
+test('E58 if the newest checkpoint is corrupt, the replica uses the older one and the log, and is not suspect', () => {
   const scene = new DiskScene(58);
   const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
@@ -194,7 +198,7 @@ test('E58 a damaged newest checkpoint: the older one and the log serve, and the 
   scene.readAll(hurt);
 });
 
-test('E58 E103 with both checkpoints damaged the replica is suspect, says so, and is replaced by a fresh one', () => {
+test('E58 E103 if both checkpoints are corrupt, the replica reports that it is suspect and is replaced', () => {
   const scene = new DiskScene(59);
   const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
@@ -216,7 +220,7 @@ test('E58 E103 with both checkpoints damaged the replica is suspect, says so, an
   scene.readAll(hurt);
 });
 
-test('E62 E103 batches gone from the middle of a log: all replicas of the node are suspect and replaced, nothing is missing', () => {
+test('E62 E103 if batches are missing from the middle of a log, all replicas on the node are replaced without data loss', () => {
   for (const seed of [62, 162, 262]) {
     const scene = new DiskScene(seed);
     const [healthy, hurt] = [scene.machine(0), scene.machine(1 + (seed % 2))];
@@ -240,7 +244,7 @@ test('E62 E103 batches gone from the middle of a log: all replicas of the node a
   }
 });
 
-test('E63 E64 a full disk or a failing fsync ends the node, which acknowledged nothing of it, and it comes back', () => {
+test('E63 E64 on a full disk or a failed fsync, the node exits without acknowledging the write, and later recovers', () => {
   for (const code of ['ENOSPC', 'EIO'] as const) {
     const scene = new DiskScene(63);
     const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
@@ -257,7 +261,7 @@ test('E63 E64 a full disk or a failing fsync ends the node, which acknowledged n
   }
 });
 
-test('E65 a leader whose disk stands still loses its leaderships, and clients go on', () => {
+test('E65 a leader with a stalled disk loses leadership, and clients continue', () => {
   const scene = new DiskScene(65);
   scene.write(50, scene.machine(0));
   scene.converge();
@@ -274,7 +278,7 @@ test('E65 a leader whose disk stands still loses its leaderships, and clients go
   scene.readAll(other);
 });
 
-test('E60 E104 power lost on all nodes at once, over and over, under load: nobody is suspect, nothing acknowledged is missing', () => {
+test('E60 E104 repeated power loss on all nodes under load leaves no replica suspect and loses no acknowledged write', () => {
   const scene = new DiskScene(104);
   const { machines } = scene.cluster;
   const groups = [META_GROUP, 1, 2];

@@ -21,7 +21,7 @@ function count(counts: Counts, what: string, by = 1): void {
   counts[what] = (counts[what] ?? 0) + by;
 }
 
-/** Plays rounds, on one cluster after the other, while `isDue`. */
+/** Runs rounds on one cluster after another while `isDue` returns true. */
 function campaign(
   firstSeed: number,
   isDue: (counts: Counts) => boolean,

@@ -1,4 +1,7 @@
-/** A disk that fails its checks once has its replicas replaced on it; one that fails again is emptied, where others can take them. */
+/**
+ * After a disk's first failure, its replicas are replaced in place. After a second failure, the node is drained if
+ * other nodes can take its replicas.
+ */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
@@ -7,10 +10,10 @@ import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 4;
-/** What comes sooner is taken for the same failure. */
+/** Failures that are closer together count as one. */
 const APART_MS = 11 * 60_000;
 
-/** Batches are gone from the middle of its log: all its replicas are suspect, and get successors. */
+/** Removes batches from the middle of the node's log, so that all its replicas become suspect and are replaced. */
 function hurt(world: PlainWorld, machine: Machine): void {
   const before = replicasOf(world, machine);
   world.cluster.crash(machine, 'kill');
@@ -45,7 +48,7 @@ function work(world: PlainWorld): void {
 const stateOf = (cluster: ClusterResponse | null, node: number): string =>
   cluster?.nodes.find(({ id }) => id === node)?.state ?? '';
 
-test('E62 the first failure of a disk is mended in place, the second one empties the node; who takes it back has it back', () => {
+test('E62 the first disk failure is repaired in place, the second drains the node, and an operator can undo the drain', () => {
   const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;
@@ -61,7 +64,7 @@ test('E62 the first failure of a disk is mended in place, the second one empties
   expect(stateOf(world.look(), 2)).toBe('up');
 });
 
-test('E62 where no node can take them, replicas go on being replaced in place, until one comes', () => {
+test('E62 replicas keep being replaced in place until a node that can take them joins', () => {
   const world = new PlainWorld(SHARDS, 22);
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;

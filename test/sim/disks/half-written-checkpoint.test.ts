@@ -1,4 +1,4 @@
-/** What a crash leaves of a replica's first checkpoint is deleted at the next start. */
+/** If a crash interrupts a replica's first checkpoint, the partial file is deleted at the next start. */
 import { expect, test } from 'vitest';
 import { WORLD } from '../world/loop.js';
 import { PlainWorld } from '../worlds/plain-world.js';

@@ -1,6 +1,6 @@
 /**
- * Logs that lose batches, from their beginning up to their end, on whole nodes. Whatever is left of one: a replica that may have
- * voted or acknowledged never does so again under its id, and the node is whole again once the others have replaced its replicas
+ * Complete nodes whose logs lose batches at any position. A replica that may have voted or acknowledged entries never
+ * does so again under the same id, and the node recovers once the cluster has replaced its replicas
  * (docs/decisions/0024-who-lived-before.md).
  */
 import { describe, expect, test } from 'vitest';
@@ -34,7 +34,7 @@ function ask(world: PlainWorld, via: Machine, ...args: string[]): RespReply {
   return answers[0] as RespReply;
 }
 
-/** Ends the node, and has its log lose `count` batches from `from` on: at the next start they are gone without a word. */
+/** Stops the node and silently drops `count` batches from its log, starting at `from`. */
 function loseBatches({ cluster }: PlainWorld, machine: Machine, from: number, count = Infinity): void {
   cluster.crash(machine, 'kill');
   machine.isDamaged = true;
@@ -53,7 +53,8 @@ test('E167 a node that lost its membership with its log never votes again under 
   cluster.crash(third, 'kill');
   world.run(1_000);
   expect(ask(world, leader, 'SET', KEY, 'acknowledged')).toMatchObject({ text: 'OK' });
-  // The write is on two nodes. One forgets it, with all that came after its first two batches, and the other one goes away.
+  // The write is on two nodes. One loses it, along with everything after its first two batches, and the other goes
+  // down.
   loseBatches(world, second, 3);
   cluster.crash(leader, 'power');
   cluster.start(second);
@@ -69,15 +70,18 @@ test('E167 a node that lost its membership with its log never votes again under 
   expect(replicaOn(world, second, GROUP)?.replica).toBeGreaterThan(before?.replica ?? 0);
 });
 
-describe('E168 whatever part of its log a node loses, its replicas are replaced, or it is refused by name', () => {
-  /** Batches of a first life: 1 opens the log, 2 has the node's own records, 3 its membership and its first replicas. */
+describe('E168 whichever part of its log a node loses, its replicas are replaced or it is rejected with a specific error', () => {
+  /**
+   * Batches of the first run: 1 opens the log, 2 has the node's own records, and 3 has its membership and first
+   * replicas.
+   */
   const losses = [
     { from: 3, count: 1, what: 'the membership alone' },
     { from: 3, count: 5, what: 'the membership and what followed' },
     { from: 3, count: Infinity, what: 'all from the membership on' },
     { from: 6, count: 3, what: 'the middle' },
     { from: 10, count: Infinity, what: 'the end' },
-    // No replica is recovered from behind a gap, so nothing is left of the node.
+    // No replica is recovered from after a gap, so nothing is left of the node.
     { from: 2, count: 4, what: 'the node id and the membership', isForgotten: true },
     { from: 1, count: 3, what: 'the beginning', refusal: 'LOG_MISSING' },
     { from: 1, count: Infinity, what: 'everything', refusal: 'LOG_MISSING' },
@@ -105,7 +109,7 @@ describe('E168 whatever part of its log a node loses, its replicas are replaced,
   });
 });
 
-test('E168 a node whose state has replicas, but lost the drain that says whose they are, is refused', () => {
+test('E168 a node is rejected if its state has replicas but lost the drain that identifies their owner', () => {
   const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
   const { cluster } = world;
   const [machine, other] = cluster.machines as [Machine, Machine];
@@ -139,7 +143,7 @@ test('E168 a node that joined later and lost its log never has replicas under th
   });
 });
 
-test('E169 a node whose log lost batches founds no cluster: it may belong to one', () => {
+test('E169 a node whose log lost batches does not create a cluster, because it may already belong to one', () => {
   const world = new PlainWorld(1, 5, { nodes: 1 });
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];

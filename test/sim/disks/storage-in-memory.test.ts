@@ -1,4 +1,4 @@
-/** Nodes with `--storage memory` forget everything when they restart, and their cluster comes back by itself. */
+/** Nodes with `--storage memory` lose everything when they restart, and their cluster recovers automatically. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { askRedis } from '../clients/resp-call.js';
@@ -18,7 +18,7 @@ function expectEmptyAndUsable(world: MemoryWorld, formerId: string): void {
   expect(askRedis(world, world.three[2], ['SET', 'key', 'again'])).toBe('OK');
 }
 
-test('one node after the other restarts: each is a new node with new replicas, and nothing is lost', () => {
+test('in a rolling restart, each node returns as a new node with new replicas, and nothing is lost', () => {
   const [world, clusterId] = withKey(1);
   expect(clusterId).toMatch(/^memory-/);
   for (const [i, machine] of world.three.entries()) {
@@ -36,21 +36,21 @@ test('one node after the other restarts: each is a new node with new replicas, a
 test.each([
   ['all nodes restart', 3, 0],
   ['two of three nodes restart', 2, 1],
-])('%s: they found an empty cluster', (_, count, losses) => {
+])('%s: they create an empty cluster', (_, count, losses) => {
   const [world, clusterId] = withKey(2);
   for (const machine of world.three.slice(0, count)) world.renew(machine);
   expectEmptyAndUsable(world, clusterId);
   expect(world.losses).toBe(losses);
 });
 
-test('the only replica of a shard restarts while the meta group goes on: the cluster begins anew', () => {
+test('the cluster starts over if the only replica of a shard restarts while the meta group keeps running', () => {
   const [world, clusterId] = withKey(3, 3, 1);
   world.renew(world.three[1]);
   world.run(1000);
   expectEmptyAndUsable(world, clusterId);
 });
 
-test('nodes that are only silent cost no data, however long', () => {
+test('unresponsive nodes cause no data loss, however long they stay silent', () => {
   const [world, clusterId] = withKey(4);
   const [first, second] = world.three;
   world.renew(first);
@@ -72,7 +72,7 @@ test.each([5, 7])('after restarts at random moments there is one cluster again (
   expect(askRedis(world, world.three[0], ['SET', 'key', 'again'])).toBe('OK');
 });
 
-test('a server in memory does not join a cluster on disk, and says why', () => {
+test('an in-memory server does not join an on-disk cluster, and reports why', () => {
   const world = new PlainWorld(1, 8);
   const machine: Machine = world.cluster.add();
   world.cluster.crash(machine, 'power');

@@ -1,6 +1,6 @@
 /**
- * The data folder of a running node is removed, or exchanged for another one. What the node writes then is in no folder, so it has
- * to end itself, and does within a second. A supervisor starts it again.
+ * The data directory of a running node is removed or replaced. The node's writes would then be lost, so it must exit
+ * within a second. A supervisor restarts it.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -10,7 +10,7 @@ import { SimDisk } from '../world/disk.js';
 
 const NOTICED_MS_MAX = 1_000;
 
-test('E171 a node whose data folder is removed ends itself, and joins as a new one', () => {
+test('E171 a node whose data directory is removed exits, and rejoins as a new node', () => {
   const world = new PlainWorld(2, 11);
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];
@@ -26,14 +26,14 @@ test('E171 a node whose data folder is removed ends itself, and joins as a new o
   expect(machine.lives).toBe(lives + 1);
 });
 
-test('E171 a node whose data folder is exchanged for an older copy ends itself, and the copy is refused', () => {
+test('E171 a node whose data directory is replaced with an older copy exits, and the copy is rejected', () => {
   const world = new PlainWorld(2, 12);
   const { cluster, loop } = world;
   const [machine] = cluster.machines as [Machine];
   world.run(2_000);
   const copy = new SimDisk(loop, new Prng(1));
   machine.disk.copyTo(copy);
-  // A restart later the copy is one of an earlier start.
+  // After another restart, the copy dates from an earlier start.
   for (let i = 0; i < 2; i++) {
     cluster.crash(machine, 'kill');
     cluster.start(machine);

@@ -1,7 +1,7 @@
 /**
- * Clients' writes without fsync (`log.sync` false), and machines that lose power: as long as fewer lose it than a group can spare,
- * nothing acknowledged is lost, and their replicas are replaced. Where more do, the group goes on with what is left
- * (docs/decisions/0034-without-fsync.md).
+ * Power loss with client writes that aren't fsynced (`log.sync` false). If a group can tolerate the number of machines
+ * that lose power, no acknowledged write is lost and their replicas are replaced. Otherwise the group continues with
+ * the remaining data (docs/decisions/0034-without-fsync.md).
  */
 import { describe, expect, test } from 'vitest';
 import type { ReplicaStatus } from '../../../src/node/api.js';
@@ -29,7 +29,7 @@ function writeTo(world: PlainWorld): ShardKeys {
   return keys;
 }
 
-/** Both nodes that hold the group and do not lead it. */
+/** The two nodes with the group's followers. */
 function followersOf(world: PlainWorld): [Machine, Machine] {
   const leader = world.leaderOf(GROUP);
   return world.cluster.machines.filter((machine) => machine !== leader) as [Machine, Machine];
@@ -48,7 +48,7 @@ test('E173 a follower that lost power without fsync is suspect, and is replaced'
   expect(machine.log.tail().join('\n')).toContain('power was lost while log.sync was off');
 });
 
-test('E173 a process that is killed, or stopped in order before its machine, lost nothing', () => {
+test('E173 a process loses nothing if it is killed, or shut down gracefully before its machine', () => {
   const world = new PlainWorld(SHARDS, 4, { sync: false });
   const { cluster } = world;
   writeTo(world);
@@ -80,7 +80,7 @@ test('E174 one power loss without fsync loses no acknowledged write, although th
     cluster.start(follower);
     cluster.start(behind);
     world.run(10_000);
-    // The two can't know what only the leader and the lost end of the log had.
+    // The two nodes can't recover entries that were only on the leader and in the lost log tail.
     expect(cluster.leaders(GROUP)).toEqual([]);
     cluster.start(leader);
     world.until('whole again', RECOVERY_MS, () => whatIsMissing(cluster));
@@ -88,7 +88,7 @@ test('E174 one power loss without fsync loses no acknowledged write, although th
   }
 });
 
-describe('E175 where all lose power without fsync the cluster comes back with what is left', () => {
+describe('E175 if all nodes lose power without fsync, the cluster recovers with the remaining data', () => {
   test.for([1, 2, 3, 5])('%i nodes', (nodes) => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const world = new PlainWorld(SHARDS, seed, { sync: false, nodes });

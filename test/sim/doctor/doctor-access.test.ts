@@ -1,4 +1,4 @@
-/** What `quorate doctor` says of open listeners and of the audit trail, and what comes of following it. */
+/** `quorate doctor` findings about open listeners and the audit trail, and whether the advice fixes them. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
@@ -31,7 +31,7 @@ test('finding recovery_on: the node is started without it', async () => {
   await world.untilGone();
 });
 
-test('finding audit_lost: once the folder is writable, the trail tells of the gap', async () => {
+test('finding audit_lost: once the directory is writable, the audit trail records the gap', async () => {
   const world = await DoctorWorld.settled(2, 37);
   const { auditFiles } = world.cluster;
   const change = `quorate config reset rebalance --endpoint ${world.three[0].settings.grpc}`;

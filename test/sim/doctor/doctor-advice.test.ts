@@ -28,13 +28,13 @@ function useCache(
   return 100 * (1 - misses / (rounds * ROUND_KEYS));
 }
 
-test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold', async () => {
+test('finding more_memory, prefix_evicted: the hit rate rises as predicted', async () => {
   const world = await DoctorWorld.settled(2, 2);
   world.set('memory.maxItems', '2000');
   world.set('eviction.policy', 'lfu');
   world.run(40_000);
   useCache(world, 'user:', 3600, 25);
-  // A change of the policy begins the measurement anew, now with a cache that is full.
+  // Changing the policy restarts the measurement, this time with a full cache.
   world.set('eviction.policy', 'lru');
   const before = useCache(world, 'user:', 3600, 75);
   const finding = await world.find('more_memory');
@@ -59,7 +59,7 @@ test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold
   expect(world.ask(['DBSIZE']).join()).toMatch(/3\d\d\d/);
 });
 
-test('finding ttl_short, prefix_misses: a longer time to live halves the misses', async () => {
+test('finding ttl_short, prefix_misses: a longer TTL halves the misses', async () => {
   const world = await DoctorWorld.settled(2, 2);
   await world.type(`quorate rules set 'page:*' --ttl 2s --yes --endpoint ${world.three[0].settings.grpc}`);
   world.run(2_000);
@@ -84,7 +84,7 @@ test('finding ttl_short, prefix_misses: a longer time to live halves the misses'
   expect(100 - useCache(world, 'page:', 500, 60, 250)).toBeLessThan((100 - before) / 2);
 });
 
-test('finding disk_filling: the time that is left is foretold, and the node is drained', async () => {
+test('finding disk_filling: the remaining time is predicted, and the node is drained', async () => {
   const world = await DoctorWorld.settled(1, 3, { nodes: 4 });
   const { disk, nodeId, settings } = world.three[0];
   const reserve = Number(/quorate_disk_reserve_bytes (\d+)/.exec(world.pageAt(settings.http) ?? '')?.[1]);

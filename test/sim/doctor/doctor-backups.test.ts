@@ -1,9 +1,12 @@
-/** What `quorate doctor` and the metrics say of backups that are old, restores that are unfinished, and transactions that a backup can tear. */
+/**
+ * `quorate doctor` findings and metrics for old backups, unfinished restores, and transactions that a backup can
+ * capture partially.
+ */
 import { expect, test } from 'vitest';
 
 import { BackupWorld } from '../worlds/backup-world.js';
 
-test('finding backup_old: every node knows the time of the last backup, and a new one mends it', async () => {
+test('finding backup_old: every node has the time of the last backup, and a new backup clears the finding', async () => {
   const world = new BackupWorld(1, 1);
   await world.untilGone();
   await world.json('config set backup.ageMsMax 20s');
@@ -23,7 +26,7 @@ test('finding backup_old: every node knows the time of the last backup, and a ne
   expect(await world.json('status')).toMatchObject({ backup: { ageMsMax: 48 * 3_600_000 } });
 });
 
-test('finding restore_unfinished: the cluster stays closed over a restart, and the command goes on', async () => {
+test('finding restore_unfinished: the cluster stays closed across a restart, and the command resumes the restore', async () => {
   const source = new BackupWorld(2, 2, undefined, { nodes: 1 });
   const keys = source.fill('key:', 100, 100);
   await source.json('backup create backups');

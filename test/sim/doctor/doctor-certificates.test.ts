@@ -1,4 +1,7 @@
-/** What `quorate doctor` says of certificates, and what comes of following it. The simulator has no TLS: the metrics are set. */
+/**
+ * `quorate doctor` findings about certificates, and whether the advice fixes them. The simulator has no TLS, so the
+ * tests set the metrics directly.
+ */
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

@@ -1,4 +1,4 @@
-/** What `quorate doctor` says when replicas have found one of them damaged, and what comes of following it. */
+/** `quorate doctor` findings about corrupt replicas, and whether the advice fixes them. */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import { flipValueBit } from '../../support/memory-rot.js';
@@ -21,7 +21,7 @@ test('finding replicas_fenced: the replica is rebuilt by itself, and its node is
   expect((await world.type(`quorate shard verify all --endpoint ${machine.settings.grpc}`)).code).toBe(0);
 });
 
-test('finding shards_inconsistent: a shard of one replica is mended by a restart', async () => {
+test('finding shards_inconsistent: a restart repairs a shard with one replica', async () => {
   const world = new DoctorWorld(1, 32, { nodes: 1 });
   world.run(2_000);
   const [machine] = world.three;

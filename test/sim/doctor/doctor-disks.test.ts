@@ -1,4 +1,7 @@
-/** What `quorate doctor` says of disks, clocks and processes, each in the situation that it is about, and what comes of following it. */
+/**
+ * `quorate doctor` findings about disks, clocks and processes. Each test causes the problem and then follows the
+ * advice.
+ */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { RecordKind } from '../../../src/codec/index.js';
@@ -7,10 +10,10 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
-/** Failures of a disk that come sooner are taken for one. */
+/** Disk failures that are closer together count as one. */
 const APART_MS = 11 * 60_000;
 
-/** Writes, so that there is something in the logs; then nobody writes any more. */
+/** Writes for a while so that the logs aren't empty, then stops all writers. */
 function work(world: DoctorWorld, ms = 3000): void {
   world.write();
   world.run(ms);
@@ -18,7 +21,7 @@ function work(world: DoctorWorld, ms = 3000): void {
   world.run(1000);
 }
 
-/** What its disk gives back is not what was written. */
+/** Corrupts data on the node's disk. */
 function hurt(world: DoctorWorld, machine: Machine): void {
   world.cluster.crash(machine, 'kill');
   expect(new LogDamage(machine.disk).loseSomeBatch(new Prng(machine.lives))).toBe(true);
@@ -44,12 +47,12 @@ test('finding log_damaged: the replicas are replaced automatically, and the disk
   const finding = await world.find('log_damaged');
   expect(finding.next).toMatch(/^its replicas are replaced automatically\. If it happens again/);
   await world.untilGone('replicas_suspect');
-  // It is told until the node is started again, and by then all is sound.
+  // The finding is reported until the node restarts, and by then everything is repaired.
   world.restart(second);
   await world.untilGone();
 });
 
-test('finding disk_failing: another node comes, the one with the disk is emptied, and removed', async () => {
+test('finding disk_failing: another node joins, and the affected node is drained and removed', async () => {
   const world = await DoctorWorld.settled(2, 22);
   work(world);
   const [, second] = world.three;
@@ -67,7 +70,7 @@ test('finding disk_failing: another node comes, the one with the disk is emptied
   await world.untilGone('disk_failing', 'node_away');
 });
 
-test('finding disk_full, disk_nearly_full: space is made', async () => {
+test('finding disk_full, disk_nearly_full: disk space is freed', async () => {
   const world = await DoctorWorld.settled(2, 23);
   const { disk } = world.three[1];
   const { freeBytes } = disk;
@@ -80,7 +83,7 @@ test('finding disk_full, disk_nearly_full: space is made', async () => {
   await world.untilGone();
 });
 
-test('finding log_stalled: the disk of a node stands still, and goes on', async () => {
+test('finding log_stalled: a disk stalls and then recovers', async () => {
   const world = await DoctorWorld.settled(2, 24);
   const { disk } = world.three[1];
   disk.slowSyncFactor = 3000;
@@ -91,7 +94,7 @@ test('finding log_stalled: the disk of a node stands still, and goes on', async 
   await world.untilGone('log_stalled');
 });
 
-test('finding log_slow: some writes took long since the start, and a new start forgets them', async () => {
+test('finding log_slow: slow writes since startup are reported until the node restarts', async () => {
   const world = await DoctorWorld.settled(2, 25);
   const [, second] = world.three;
   second.disk.slowSyncFactor = 1000;
@@ -112,7 +115,7 @@ test('finding log_not_synced: the node is started with --log-sync true', async (
   await world.untilGone();
 });
 
-test('finding checkpoints_failed: one can not be read at a start, and another one is written by the command', async () => {
+test('finding checkpoints_failed: a checkpoint is unreadable at startup, and the command writes a new one', async () => {
   const world = await DoctorWorld.settled(2, 27);
   work(world);
   const [, second] = world.three;
@@ -123,7 +126,7 @@ test('finding checkpoints_failed: one can not be read at a start, and another on
   await world.follow(await world.find('checkpoints_failed'));
 });
 
-test('finding clock_off: the clock is set right', async () => {
+test('finding clock_off: the clock is corrected', async () => {
   const world = await DoctorWorld.settled(2, 28);
   const { clock } = world.three[1];
   clock.wallOffsetMs -= 450;
@@ -132,7 +135,7 @@ test('finding clock_off: the clock is set right', async () => {
   await world.untilGone();
 });
 
-test('finding replicas_behind: the disk of a follower is slow, and it catches up once that is mended', async () => {
+test('finding replicas_behind: a follower with a slow disk catches up once the disk is fixed', async () => {
   const world = await DoctorWorld.settled(2, 29);
   const leader = world.leaderOf(1);
   const follower = world.three.find((machine) => machine !== leader) as Machine;

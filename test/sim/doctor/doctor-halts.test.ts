@@ -1,4 +1,4 @@
-/** What `quorate doctor` says when apply throws, and what following its advice does. */
+/** `quorate doctor` findings when applying an entry throws, and whether the advice fixes them. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import { PoisonedKey } from '../bugs/poisoned-key.js';

@@ -1,18 +1,18 @@
-/** What `quorate doctor` says of nodes, each in the situation that it is about, and what comes of following it. */
+/** `quorate doctor` findings about nodes. Each test causes the problem and then follows the advice. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';
 
-/** Its disk is another one, without anything on it. */
+/** Replaces the node's disk with an empty one. */
 function wipe(world: DoctorWorld, machine: Machine): void {
   world.cluster.crash(machine, 'kill');
   machine.disk = new SimDisk(world.loop, new Prng(1), { name: 'another disk' });
   machine.nodeId = 0;
 }
 
-test('finding node_away: it is started again; or another one takes its place, and it is removed', async () => {
+test('finding node_away: the node is restarted, or is replaced and removed', async () => {
   const world = await DoctorWorld.settled(2, 1);
   const [, , third] = world.three;
   world.cluster.crash(third, 'kill');
@@ -29,7 +29,7 @@ test('finding node_away: it is started again; or another one takes its place, an
   await world.untilGone();
 });
 
-test('finding address_taken: a wiped node, started with the same flags, is a new one in the place of the old', async () => {
+test('finding address_taken: a wiped node that starts with the same flags replaces the old one as a new node', async () => {
   const world = await DoctorWorld.settled(2, 2);
   const [, , third] = world.three;
   wipe(world, third);
@@ -43,7 +43,7 @@ test('finding address_taken: a wiped node, started with the same flags, is a new
   await world.untilGone();
 });
 
-test('finding address_taken: a wiped node that joins nobody; its old directory is found again', async () => {
+test('finding address_taken: a wiped node joins no cluster, and its old directory is put back', async () => {
   const world = await DoctorWorld.settled(2, 3);
   const [, , third] = world.three;
   const { disk, nodeId } = third;
@@ -61,7 +61,7 @@ test('finding address_taken: a wiped node that joins nobody; its old directory i
   await world.untilGone();
 });
 
-test('finding connection_broken: both nodes stay, and the connection is mended', async () => {
+test('finding connection_broken: both nodes stay, and the connection is repaired', async () => {
   const world = await DoctorWorld.settled(2, 4);
   world.network.cut(1, 2);
   const finding = await world.find('connection_broken');
@@ -70,7 +70,7 @@ test('finding connection_broken: both nodes stay, and the connection is mended',
   await world.untilGone();
 });
 
-test('finding node_joining: it is let in', async () => {
+test('finding node_joining: the node is admitted', async () => {
   const world = await DoctorWorld.settled(2, 5);
   world.set('admission', 'manual');
   world.cluster.add();
@@ -78,7 +78,7 @@ test('finding node_joining: it is let in', async () => {
   await world.untilGone();
 });
 
-test('finding node_unsteady: once it is well it gets replicas by the command', async () => {
+test('finding node_unsteady: once the node is healthy, the command gives it replicas', async () => {
   const world = await DoctorWorld.settled(4, 6, { nodes: 4 });
   world.set('repair.afterMs', '5000');
   const [, , machine] = world.three;
@@ -95,7 +95,7 @@ test('finding node_unsteady: once it is well it gets replicas by the command', a
   expect(held()).toBeGreaterThan(before);
 });
 
-test('finding node_drained: it is taken back, or removed', async () => {
+test('finding node_drained: the node is returned to service or removed', async () => {
   const world = await DoctorWorld.settled(2, 7, { nodes: 4 });
   await world.follow({ ...(await drained(world)), commands: (await drained(world)).commands.slice(0, 1) });
   await world.untilGone();
@@ -110,7 +110,7 @@ async function drained(world: DoctorWorld): ReturnType<DoctorWorld['find']> {
   return world.find('node_drained');
 }
 
-test('finding node_unreachable: the others hear it, and the way from here is mended', async () => {
+test('finding node_unreachable: other nodes can reach it, and the route from this node is repaired', async () => {
   const world = await DoctorWorld.settled(2, 8);
   world.hidden.add('n2:7600');
   const finding = await world.find('node_unreachable');
@@ -121,7 +121,7 @@ test('finding node_unreachable: the others hear it, and the way from here is men
   await world.untilGone();
 });
 
-test('finding node_not_ready: it gets ready by itself once it has loaded its replicas', async () => {
+test('finding node_not_ready: the node becomes ready once it has loaded its replicas', async () => {
   const world = await DoctorWorld.settled(2, 9);
   const [, , third] = world.three;
   world.cluster.stop(third, () => world.cluster.start(third));

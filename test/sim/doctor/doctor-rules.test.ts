@@ -1,4 +1,4 @@
-/** `quorate rules` against a simulated cluster, and what `quorate doctor` says of a full prefix. */
+/** `quorate rules` against a simulated cluster, and the `quorate doctor` finding for a full prefix. */
 import { expect, test } from 'vitest';
 import type { RuleReport } from '../../../src/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
@@ -51,7 +51,7 @@ test('idle shards evict and expire existing keys; a prefix with a hash tag has i
   expect(fill(world, 'lru:', 1000)).toContain('OK');
 });
 
-test('mistakes are named', async () => {
+test('invalid input gets a specific error', async () => {
   const world = await DoctorWorld.settled(1, 3);
   for (const [words, problem] of Object.entries({
     'set a --ttl 1s': 'expected a prefix followed by a single *',

@@ -1,11 +1,11 @@
-/** What `quorate doctor` says of a node without the cluster secret, and what comes of following it. */
+/** The `quorate doctor` finding for a node without the cluster secret, and whether the advice fixes it. */
 import { expect, test } from 'vitest';
 import { parseJoinToken } from '../../../src/codec/index.js';
 import { foundingToken } from '../../support/handshakes.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { GuardedNetwork } from '../worlds/guarded-network.js';
 
-test('finding secret_missing: a node whose file is damaged stays out until it has a token', async () => {
+test('finding secret_missing: a node whose secret file is corrupt cannot rejoin until it has a token', async () => {
   const network = new GuardedNetwork(foundingToken('a', 2 ** 50));
   const world = await DoctorWorld.settled(2, 1, { createNode: network.createNode });
   const [, , third] = world.three;

@@ -1,16 +1,19 @@
-/** What `quorate doctor` says of settings, versions and memory, each in the situation that it is about, and what comes of following it. */
+/**
+ * `quorate doctor` findings about settings, versions and memory. Each test causes the problem and then follows the
+ * advice.
+ */
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { createNode } from '../../../src/node/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-/** Writes that many keys, and says how many were refused. */
+/** Writes `keys` keys, and returns how many were rejected. */
 function fill(world: DoctorWorld, keys: number): number {
   const answers = world.ask(...Array.from({ length: keys }, (_, i) => ['SET', `key:${i}`, 'value']));
   return answers.filter((answer) => answer.includes('OOM')).length;
 }
 
-test('finding memory_full: writes are refused, and taken again with the limit that the command lifts', async () => {
+test('finding memory_full: writes are rejected until the command raises the limit', async () => {
   const world = await DoctorWorld.settled(2, 1);
   world.set('eviction.policy', 'none');
   world.set('memory.maxItems', '40');
@@ -28,7 +31,7 @@ test('finding memory_full: writes are refused, and taken again with the limit th
   await world.untilGone('memory_full');
 });
 
-test('finding memory_full: where the nodes’ own limits are reached, keys go only if somebody wants it so', async () => {
+test('finding memory_full: at the per-node limits, keys are evicted only if the operator opts in', async () => {
   const world = await DoctorWorld.settled(2, 2);
   for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
   world.set('eviction.policy', 'none');
@@ -43,7 +46,7 @@ test('finding memory_full: where the nodes’ own limits are reached, keys go on
   expect(fill(world, 200)).toBe(0);
 });
 
-test('finding keys_evicted: whoever needs every key has writes refused instead', async () => {
+test('finding keys_evicted: an operator who needs every key can reject writes instead', async () => {
   const world = await DoctorWorld.settled(2, 3);
   world.set('eviction.policy', 'lru');
   world.set('memory.maxItems', '40');
@@ -75,7 +78,7 @@ test('finding repair_off: repairs are switched on again', async () => {
   await world.untilGone();
 });
 
-test('finding rebalance_manual: the command makes nodes even', async () => {
+test('finding rebalance_manual: the command rebalances the nodes', async () => {
   const world = await DoctorWorld.settled(6, 6);
   world.set('rebalance', 'manual');
   world.cluster.add();
@@ -113,7 +116,7 @@ test('finding nodes_few: another node joins', async () => {
   await world.untilGone();
 });
 
-test('finding upgrade_unfinished: the last node gets the newer build, and the upgrade is ended', async () => {
+test('finding upgrade_unfinished: the last node gets the newer build, and the upgrade is finished', async () => {
   let isUpgraded = false;
   const newer = { ...KNOWN_VERSIONS, max: KNOWN_VERSIONS.max + 1 };
   const world = await DoctorWorld.settled(2, 9, {

@@ -1,10 +1,12 @@
-/** What `quorate doctor` says of shards and of the meta group, each in the situation that it is about, and what comes of following it. */
+/**
+ * `quorate doctor` findings about shards and the meta group. Each test causes the problem and then follows the advice.
+ */
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
 import type { Machine } from '../world/cluster.js';
 
-/** Crashes nodes with replicas of the shard until one is left; gives those that are gone. */
+/** Crashes the shard's nodes until one is left, and returns the crashed nodes. */
 function loseMajority(world: DoctorWorld, shard: number): Machine[] {
   const replicas = world.look()?.shards.find(({ id }) => id === shard)?.replicas ?? [];
   const gone = replicas.slice(1).map(({ node }) => world.cluster.ofNode(node) as Machine);
@@ -25,7 +27,8 @@ test('finding meta_group_lost: the nodes are started again, and nothing is lost'
   world.ask(['SET', 'kept', 'value']);
   const [, ...others] = world.three;
   for (const machine of others) world.cluster.crash(machine, 'power');
-  // Whoever looks at once is told to look again: nobody is to give nodes up for an election.
+  // Right after the failure, doctor only advises checking again, so that operators don't abandon nodes during an
+  // election.
   expect(await world.commands()).not.toMatch(/recover|node remove/);
   const { next } = await world.find('meta_group_lost');
   expect(next).toMatch(
@@ -36,7 +39,7 @@ test('finding meta_group_lost: the nodes are started again, and nothing is lost'
   expect(world.ask(['GET', 'kept']).join()).toContain('value');
 });
 
-test('finding meta_group_lost: the others are gone for good, and the last node goes on by the commands alone', async () => {
+test('finding meta_group_lost: the other nodes are permanently lost, and the suggested commands recover the last node', async () => {
   const world = await DoctorWorld.settled(2, 3);
   world.ask(['SET', 'kept', 'value']);
   world.run(1000);
@@ -55,7 +58,7 @@ test('finding meta_group_lost: the others are gone for good, and the last node g
   await world.follow(lost);
   world.cluster.start(last);
 
-  // No node is to be removed while shards need what it had.
+  // Doctor must not suggest removing a node while shards still need its data.
   const { commands: recoveries } = await world.find('shards_lost');
   expect(await world.commands()).not.toContain('node remove');
   for (const command of recoveries) {
@@ -70,7 +73,7 @@ test('finding meta_group_lost: the others are gone for good, and the last node g
   expect(world.ask(['GET', 'kept']).join()).toContain('value');
 });
 
-test('finding shards_lost: the nodes are started again; no command is given that would give up what they have', async () => {
+test('finding shards_lost: the nodes are restarted, and no suggested command would discard their data', async () => {
   const world = await DoctorWorld.settled(1, 4, { nodes: 7 });
   const gone = loseMajority(world, 1);
   const { next } = await world.find('shards_lost');
@@ -83,7 +86,7 @@ test('finding shards_lost: the nodes are started again; no command is given that
   await world.untilGone();
 });
 
-test('finding shards_damaged: most replicas lost writes with their disks, and the shard goes on from the best one', async () => {
+test('finding shards_damaged: most replicas lost writes to disk failures, and the shard is recovered from the best replica', async () => {
   const world = await DoctorWorld.settled(1, 5);
   world.ask(['SET', 'kept', 'value']);
   world.run(1000);
@@ -98,7 +101,7 @@ test('finding shards_damaged: most replicas lost writes with their disks, and th
   expect(world.ask(['GET', 'kept']).join()).toContain('value');
 });
 
-test('finding shards_leaderless: a node of it has a disk that stands still, and it is led once that is mended', async () => {
+test('finding shards_leaderless: one node has a stalled disk, and the shard elects a leader once the disk is fixed', async () => {
   const world = await DoctorWorld.settled(1, 6, { nodes: 5 });
   const replicas = world.look()?.shards.find(({ id }) => id === 1)?.replicas ?? [];
   const [dead, stalled] = replicas.map(({ node }) => world.cluster.ofNode(node) as Machine) as [
@@ -114,7 +117,7 @@ test('finding shards_leaderless: a node of it has a disk that stands still, and 
   await world.untilGone('shards_leaderless');
 });
 
-test('finding shards_short: they get new replicas, or the node is started again where no other can take them', async () => {
+test('finding shards_short: the shards get new replicas, or the node is restarted if no other node can take them', async () => {
   const three = await DoctorWorld.settled(2, 7);
   const [, , third] = three.three;
   three.cluster.crash(third, 'kill');
@@ -136,7 +139,7 @@ function loseOne(world: DoctorWorld, shard: number): void {
   world.cluster.leaveOut(world.cluster.ofNode(home) as Machine);
 }
 
-test('finding plan_paused: it goes on, and ends', async () => {
+test('finding plan_paused: the plan is resumed and finishes', async () => {
   const world = await DoctorWorld.settled(4, 9, { nodes: 4 });
   const begun = world.manage({ action: 'drain', node: 4 });
   const plan = typeof begun === 'string' ? 0 : (begun.plan?.id ?? 0);
@@ -146,7 +149,7 @@ test('finding plan_paused: it goes on, and ends', async () => {
   await world.untilGone('plan_paused');
 });
 
-test('finding coordinators_two: the meta group was recovered on two nodes, and one gives way once they reach each other', async () => {
+test('finding coordinators_two: the meta group was recovered on two nodes, and one steps down once they reconnect', async () => {
   const world = await DoctorWorld.settled(2, 10);
   const [one, two, three] = world.three;
   for (const machine of world.three) world.cluster.crash(machine, 'power');
@@ -163,7 +166,7 @@ test('finding coordinators_two: the meta group was recovered on two nodes, and o
   await world.untilGone('coordinators_two', 'coordinators_differ', 'meta_group_lost');
 });
 
-test('finding coordinators_differ: a node that is cut off hears of the new coordinator once it is back', async () => {
+test('finding coordinators_differ: a partitioned node learns of the new coordinator once it reconnects', async () => {
   const world = await DoctorWorld.settled(2, 11, { nodes: 7 });
   const coordinator = world.leaderOf(0);
   const bystander = world.cluster.machines.find(

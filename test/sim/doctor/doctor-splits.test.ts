@@ -1,4 +1,4 @@
-/** What `quorate doctor` says about a shard that should split and doesn't, and whether following it helps. */
+/** `quorate doctor` findings about a shard that should split but doesn't, and whether the advice helps. */
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

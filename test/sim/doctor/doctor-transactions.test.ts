@@ -33,7 +33,7 @@ function logIn(world: DoctorWorld, user: string, keys: string): void {
   vi.stubEnv('QUORATE_PASSWORD', 'pw');
 }
 
-test('finding transactions_stuck: the locked keys and their home are named, and the locks go when it is back', async () => {
+test('finding transactions_stuck: the locked keys and their home shard are listed, and the locks are released when it recovers', async () => {
   const world = new HttpWorld(2, 1, 3, { replicas: 1 });
   world.run(5000);
   const [locked, other] = [keyIn(world, 1, 'acme:'), keyIn(world, 2, 'acme:')];

@@ -84,7 +84,7 @@ test('CONFIG SET waits for a new cluster to commit its first state', () => {
   expect(askRedis(world, only, ['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru'])).toBe('OK');
 });
 
-test('a node that holds the last quorum says so, and serves until the missing node is back', async () => {
+test('a node that is needed for quorum reports it, and keeps serving until the missing node is back', async () => {
   const world = withOneDown(5);
   const [first, second, third] = world.three;
   const refused = await typeAt(world, first, `node can-stop ${second.nodeId}`);

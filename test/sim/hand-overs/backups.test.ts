@@ -93,7 +93,7 @@ test('a paused hand-over refuses a restore, and a restore that stalls loses its 
   );
 });
 
-test('a hand-over waits for a restore, and an interrupted restore goes on after one', async () => {
+test('a hand-over waits for a restore, and an interrupted restore resumes after a hand-over', async () => {
   const world = new ReshardingWorld(2, 4, undefined, { nodes: 1 });
   const keys = world.fill('key:', 300);
   await world.json(CREATE);

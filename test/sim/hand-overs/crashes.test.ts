@@ -66,7 +66,7 @@ class World extends PlainWorld {
   }
 }
 
-/** Begins a hand-over that has this step, and runs until it is there. */
+/** Starts a hand-over that includes this step, and runs until it reaches the step. */
 function reach(world: World, step: Step): number {
   const needs = step === 'creating' ? 'split' : step === 'retiring' ? 'merge' : null;
   if (needs !== null && world.nextWish().action !== needs) {
@@ -94,7 +94,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
   const participants = seed > 1 ? PARTICIPANTS : (['coordinator', 'source', 'target', 'everyone'] as const);
 
   test.each(participants)(
-    'E220 a hand-over ends and loses nothing if, in any step, it loses: %s',
+    'E220 a hand-over finishes without data loss if, at any step, it loses: %s',
     (participant) => {
       const world = new World(seed);
       const { cluster } = world;

@@ -21,7 +21,7 @@ function untilDone(world: ReshardingWorld, id: number): void {
 }
 
 test.each(['copying', 'prepared', 'committed'] as const)(
-  'a split goes on after all majorities were lost at the step %s',
+  'a split resumes after all majorities were lost at step %s',
   (step) => {
     const world = new ReshardingWorld(1, 1);
     const keys = world.fill('key:', 300);
@@ -45,7 +45,7 @@ test.each([
   ['target', 'copying'],
   ['source', 'committed'],
   ['target', 'committed'],
-] as const)('a split goes on after its %s was recovered at the step %s', (role, step) => {
+] as const)('a split resumes after its %s was recovered at step %s', (role, step) => {
   const world = new ReshardingWorld(1, 2, undefined, { nodes: 7 });
   const keys = world.fill('key:', 300);
   const before = world.contents(keys);
@@ -63,7 +63,7 @@ test.each([
   expect(world.contents(keys)).toBe(before);
 });
 
-test('a shard without slots that has no majority keeps no node from being ready, or from stopping', async () => {
+test('a shard with no slots and no majority does not block node readiness or shutdown', async () => {
   const world = new ReshardingWorld(1, 3, undefined, { nodes: 7 });
   const [metaNodes, others] = world.metaAndOtherNodes();
   world.moveShard(1, metaNodes.slice(0, 3));

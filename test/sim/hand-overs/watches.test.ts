@@ -18,13 +18,13 @@ import { FollowingWorld } from '../worlds/following-world.js';
 import { merging, movingSlots, splitting } from './requests.js';
 
 const KEYS = Array.from({ length: 6 }, (_, i) => `k${i}`);
-/** Of a key that a split of the only shard moves. */
+/** Identifies a key that moves when the only shard splits. */
 const MOVING = must(
   KEYS.find((key) => slotOfKey(encodeUtf8(key)) >= 8192),
   'a key',
 );
 
-/** Unlike the world's own, this lets clients with promises run meanwhile. */
+/** Unlike the world's own method, this lets promise-based clients run during the hand-over. */
 async function handOver(
   world: CacheWorld,
   wish: AdminRequest,

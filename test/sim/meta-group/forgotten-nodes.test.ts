@@ -1,6 +1,6 @@
 /**
- * A container without a volume starts again and again, in simulated time: each time it is a new node, at the same addresses. The members that
- * it was before held nothing, and are forgotten.
+ * A container without a volume restarts repeatedly, each time as a new node at the same addresses. Its earlier members
+ * hold no replicas and are forgotten.
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -23,7 +23,7 @@ test('E144 members that are gone and hold nothing are forgotten; one that comes 
   expect(ids()).toEqual([1, 2, 3, 4 + RESTARTS]);
   expect(cluster.failure).toBeNull();
 
-  // The first one had a volume after all, and was only put elsewhere.
+  // The first node did have a volume, and was only moved to another machine.
   const returned = cluster.moveDisk(first);
   cluster.start(returned);
   world.until('told', 30_000, () => (returned.life === null ? null : 'it runs'));

@@ -1,7 +1,7 @@
 /**
- * Somebody invents what the leader of a shard would say of its configuration. At the port of clients nobody listens to that; at the
- * port of nodes the meta group refuses what no leader can have said; and what it does believe deletes no replica that its
- * own group counts as a member.
+ * Forged configuration reports from a shard's leader. The client port rejects them all. On the peer port, the meta
+ * group rejects reports that no leader could have sent, and an accepted report never deletes a replica that is still a
+ * member of its group.
  */
 import { expect, test } from 'vitest';
 import { EMPTY_META, membersOf, type GroupMembers } from '../../../src/meta/index.js';
@@ -15,12 +15,12 @@ class InventedReports extends PlainWorld {
 
   constructor(seed: number) {
     super(1, seed);
-    // The map is wrong here on purpose: what it does not name is no orphan.
+    // The map is deliberately wrong here, so a replica that it omits isn't an orphan.
     this.loop.afterEvent = () => this.checkers.check();
-    this.run(2_000); // until the founding is in the meta group's log
+    this.run(2_000); // until the cluster's creation is in the meta group's log
   }
 
-  /** What the leader of the shard really has. */
+  /** The actual configuration on the shard's leader. */
   get members(): GroupMembers {
     const { node } = this.leaderOf(GROUP).life ?? {};
     const own = node?.status().replicas.find(({ group }) => group === GROUP);
@@ -61,7 +61,7 @@ class InventedReports extends PlainWorld {
   }
 }
 
-test('E130 what only nodes say to each other is refused at the port of clients', () => {
+test('E130 node-to-node requests are rejected on the client port', () => {
   const world = new InventedReports(151);
   const { configurationVersion, highestId } = world.members;
   const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
@@ -71,7 +71,7 @@ test('E130 what only nodes say to each other is refused at the port of clients',
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E131 a report that no leader can have made is refused by the meta group', () => {
+test('E131 the meta group rejects a report that no leader could have sent', () => {
   const world = new InventedReports(152);
   const { configurationVersion, highestId, replicas } = world.members;
   const next = { configurationVersion: configurationVersion + 1, highestId, replicas };
@@ -95,7 +95,7 @@ test('E131 a report that no leader can have made is refused by the meta group', 
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E132 no replica is deleted on the word of the map alone while its own group counts it as a member', () => {
+test('E132 the map alone cannot cause the deletion of a replica that is still a member of its group', () => {
   const world = new InventedReports(153);
   const { configurationVersion, highestId, replicas } = world.members;
   const one = { configurationVersion: configurationVersion + 1, highestId, replicas: replicas.slice(0, 1) };
@@ -107,7 +107,7 @@ test('E132 no replica is deleted on the word of the map alone while its own grou
     world.run(5_000);
     expect([index, world.held]).toEqual([index, 3]);
   }
-  // And the map is right again: the shard's leader corrected it.
+  // The shard's leader has corrected the map.
   expect(world.mapped.map(({ replica }) => replica).sort()).toEqual([1, 2, 3]);
   expect(world.cluster.failure).toBeNull();
 });

@@ -1,20 +1,20 @@
 /**
- * Changes of settings that are asked for at a node that does not lead the meta group. Either the leader is killed at some moment on
- * the way, or requests and answers get lost in the network. In no case may a failure that says "certainly not applied" be the
- * answer to a change that was applied.
+ * Setting changes sent to a node that doesn't lead the meta group. Either the leader is killed while the request is in
+ * flight, or the network drops requests and responses. A change that was applied must never be reported as definitely
+ * not applied.
  */
 import { expect, test } from 'vitest';
 import { ERROR_REASONS, type ErrorReason } from '../../../src/base/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-/** Between the request and the kill: before it arrives, while it is committed, and before the answer is back. */
+/** Delays between the request and the kill: before it arrives, while it commits, and before the response returns. */
 const KILLED_AFTER_MS = [0, 1, 2, 3, 4, 5, 6, 8, 10, 12];
 
 class Administrator {
   constructor(private readonly world: PlainWorld) {}
 
-  /** The value in force, read through the meta group. */
+  /** The current value, read through the meta group. */
   get(machine: Machine, name: string): string {
     let value: string | null = null;
     this.world.until('the setting is told', 30_000, () => {
@@ -26,7 +26,7 @@ class Administrator {
     return value ?? '';
   }
 
-  /** Returns the code of the failure, null when the change was made. `meanwhile` runs once the request is on its way. */
+  /** Returns the error code, or null if the change succeeded. `meanwhile` runs once the request is in flight. */
   set(asked: Machine, value: string, meanwhile: () => void): ErrorReason | null {
     const { cluster } = this.world;
     const outcomes: (ErrorReason | null)[] = [];
@@ -44,7 +44,7 @@ function follower(world: PlainWorld): Machine {
   return world.cluster.machines.find((machine) => machine !== leader) as Machine;
 }
 
-test('E129 a change whose answer was lost with the leader of the meta group is never told as certainly not applied', () => {
+test('E129 a change whose response was lost with the meta group leader is never reported as definitely not applied', () => {
   const world = new PlainWorld(1, 150);
   const administrator = new Administrator(world);
   const codes = new Set<ErrorReason | null>();
@@ -64,12 +64,12 @@ test('E129 a change whose answer was lost with the leader of the meta group is n
     world.cluster.start(leader);
     world.until('all are back', 30_000, () => (world.cluster.ready ? null : 'not ready'));
   }
-  // The moments were those that this is about.
+  // Confirms that the kill times hit the window under test.
   expect(codes).toContain('OUTCOME_UNKNOWN');
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E129 a change whose answer was lost in the network is never told as certainly not applied', () => {
+test('E129 a change whose response was lost in the network is never reported as definitely not applied', () => {
   const world = new PlainWorld(1, 151, { network: { controlLossChance: 0.2 } });
   const administrator = new Administrator(world);
   const outcomes = new Set<string>();
@@ -81,7 +81,7 @@ test('E129 a change whose answer was lost in the network is never told as certai
     if (isApplied && code !== null) expect(ERROR_REASONS[code].definite).toBe(false);
     if (code === null) expect(isApplied).toBe(true);
   }
-  // All of these happened: the answer came, the request was lost, and the answer was lost.
+  // All three cases occurred: the response arrived, the request was lost, and the response was lost.
   for (const outcome of ['null true', 'OUTCOME_UNKNOWN false', 'OUTCOME_UNKNOWN true'])
     expect(outcomes).toContain(outcome);
   expect(world.cluster.failure).toBeNull();

@@ -1,6 +1,6 @@
 /**
- * A shard whose majority is lost for good goes on from one replica (docs/decisions/0018-lost-majority.md), in simulated time:
- * the real coordinator orders it, and brings the shard back to its number of replicas.
+ * A shard that has permanently lost its majority is recovered from one replica (docs/decisions/0018-lost-majority.md).
+ * The real coordinator orders the recovery and restores the shard's replica count.
  */
 import { expect, test } from 'vitest';
 import type { MetaRecovery } from '../../../src/node/index.js';
@@ -29,7 +29,7 @@ class LostWorld extends PlainWorld {
     return this.manage({ action: 'recover', group: 1, replica: this.left.replica });
   }
 
-  /** With its replicas, all of them of the new history. */
+  /** Checks that the shard has its replicas, and that all of them follow the new history. */
   check(): void {
     const cluster = this.settle(() => true);
     expect(cluster.plans.filter(({ kind }) => kind === 'recover')).toMatchObject([{ state: 'done' }]);
@@ -37,7 +37,7 @@ class LostWorld extends PlainWorld {
   }
 }
 
-test('E124 a shard that lost its majority is recovered from the replica that is left, and gets others again', () => {
+test('E124 a shard that lost its majority is recovered from the remaining replica and gets new replicas', () => {
   const world = new PlainWorld(1, 21, { nodes: 5 });
   const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
   world.ask(...keys.map((key) => ['SET', key, `value of ${key}`]));
@@ -67,7 +67,7 @@ test('E124 a shard that lost its majority is recovered from the replica that is 
   expect(world.shard(1).replicas.every(({ replica }) => replica > 1000)).toBe(true);
 });
 
-test('E124 whoever dies while a shard is recovered, its node or the coordinator, it is recovered once', () => {
+test('E124 a shard is recovered exactly once, even if its node or the coordinator dies during recovery', () => {
   for (const [i, afterMs] of [2, 8, 20, 60].entries()) {
     const world = new LostWorld(30 + i);
     const request = { action: 'recover', group: 1, replica: world.left.replica } as const;
@@ -79,7 +79,7 @@ test('E124 whoever dies while a shard is recovered, its node or the coordinator,
     for (const victim of victims) world.cluster.crash(victim, 'power');
     world.run(500);
     for (const victim of victims) world.cluster.start(victim);
-    // The answer was lost: asking again is harmless, whatever became of it.
+    // The response was lost. Retrying is harmless regardless of the first request's outcome.
     world.until('asked again', 20_000, () => {
       const answer = world.recover();
       return typeof answer === 'string' ? answer : null;
@@ -89,7 +89,7 @@ test('E124 whoever dies while a shard is recovered, its node or the coordinator,
   }
 });
 
-test('E124 old replicas that come back are told that they were removed, and take part as new ones', () => {
+test('E124 old replicas that return are notified of their removal, and rejoin as new replicas', () => {
   const world = new LostWorld(40);
   expect(world.recover()).toMatchObject({ plan: { kind: 'recover' } });
   world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
@@ -104,7 +104,7 @@ test('E124 old replicas that come back are told that they were removed, and take
   expect(world.ask(['GET', 'kept'])[0]).toContain('after');
 });
 
-test('E124 a cluster of which one node is left is brought back, group 0 first, and takes new nodes', () => {
+test('E124 a cluster with one remaining node is recovered, meta group first, and accepts new nodes', () => {
   const world = new PlainWorld(2, 50);
   world.ask(['SET', 'kept', 'before'], ['SET', 'another', 'too']);
   world.run(1_000);
@@ -137,7 +137,7 @@ test('E124 a cluster of which one node is left is brought back, group 0 first, a
   expect(world.ask(['GET', 'kept'], ['GET', 'another']).join()).toMatch(/before.*too/);
 });
 
-test('E124 a shard whose replicas are all suspect goes on from one of them, from its checkpoint and log', () => {
+test('E124 a shard whose replicas are all suspect is recovered from the checkpoint and log of one replica', () => {
   const world = new PlainWorld(1, 60);
   world.run(1_000);
   const { replicas } = world.shard(1);

@@ -1,6 +1,6 @@
 /**
- * Group 0 grows and shrinks with the cluster: it has 1, 3 or 5 voters, never two or four, and at each moment a majority of
- * them lives.
+ * The meta group grows and shrinks with the cluster. It has 1, 3 or 5 voters, never 2 or 4, and a majority of them is
+ * always up.
  */
 import { expect, test } from 'vitest';
 import type { Configuration } from '../../../src/raft/index.js';
@@ -9,14 +9,14 @@ import { WORLD } from '../world/loop.js';
 
 const STEP_MS_MAX = 120_000;
 const LOOK_MS = 5;
-/** Voters by the number of nodes, from one on. */
+/** Voter counts by cluster size, starting at one node. */
 const VOTERS = [1, 1, 3, 3, 5, 5];
 
 class GrowingWorld extends PlainWorld {
-  /** Numbers of voters that were in force, one after the other. */
+  /** The voter counts observed so far, in order. */
   readonly sizes: number[] = [];
 
-  /** From now on, at every moment. */
+  /** Checks the configuration continuously from now on. */
   watch(): void {
     const configuration = this.configuration();
     if (configuration !== null) this.check(configuration);
@@ -29,7 +29,10 @@ class GrowingWorld extends PlainWorld {
     return replicas.find(({ group }) => group === 0)?.configuration ?? null;
   }
 
-  /** Until so many nodes are up, and group 0 has its voters, no copy but the one that two nodes need, and no plan is open. */
+  /**
+   * Runs until `nodes` nodes are up, no plan is open, and the meta group has its voters and no other replica (except
+   * the one that a two-node cluster needs).
+   */
   rest(nodes: number): void {
     this.until(`${nodes} nodes are up`, STEP_MS_MAX, () => {
       const up = this.look()?.nodes.filter(({ state }) => state === 'up').length;
@@ -47,7 +50,7 @@ class GrowingWorld extends PlainWorld {
     });
   }
 
-  /** A majority lives, under a joint configuration of both halves; then the size is noted. */
+  /** Checks that a majority is up (in both halves of a joint configuration), then records the size. */
   private check({ voters, outgoing, homes }: Configuration): void {
     for (const half of [voters, outgoing]) {
       const living = homes.filter(
@@ -59,7 +62,7 @@ class GrowingWorld extends PlainWorld {
   }
 }
 
-test('group 0 has 1, 3 and 5 voters as nodes come, and 5, 3 and 1 as they leave', () => {
+test('the meta group has 1, 3 and 5 voters as nodes join, and 5, 3 and 1 as they leave', () => {
   const world = new GrowingWorld(2, 32, { nodes: 1 });
   world.watch();
   world.rest(1);
@@ -69,7 +72,7 @@ test('group 0 has 1, 3 and 5 voters as nodes come, and 5, 3 and 1 as they leave'
   }
   expect(world.sizes).toEqual([1, 3, 5]);
   for (let nodes = VOTERS.length - 1; nodes >= 1; nodes--) {
-    // The oldest go: they have a vote, and one of them leads.
+    // Remove the oldest nodes, because they are voters and one of them is the leader.
     const leaver = VOTERS.length - nodes;
     expect(world.manage({ action: 'remove', node: leaver })).toMatchObject({ plan: { kind: 'remove' } });
     world.until('it ends', STEP_MS_MAX, () =>

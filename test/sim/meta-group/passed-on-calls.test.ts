@@ -1,9 +1,9 @@
-/** Changes of the cluster's state that a node can't make itself: it passes them on to the leader of the meta group, once. */
+/** A node forwards cluster state changes that it can't make itself to the meta group's leader, at most once. */
 import { expect, test } from 'vitest';
 import type { ControlFailure } from '../../../src/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-test('two nodes that take each other for the leader of the meta group do not send a call to and fro', () => {
+test('two nodes that each consider the other the meta group leader do not forward a call in a loop', () => {
   const world = new PlainWorld(2, 3);
   world.run(1000); // until the meta group's log has its first state
   const leader = world.leaderOf(0);

@@ -1,6 +1,6 @@
 /**
- * A node that was removed while it was down comes back, ten years later: the others have gone on without it, its addresses
- * and those of others that it knew belong to newcomers. It is refused by name, again at each start, and harms nothing.
+ * A node that was removed while it was down returns ten years later, when new nodes use its addresses and those of its
+ * former peers. It is rejected with a specific error at every start, and does no harm.
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -14,7 +14,7 @@ class LongLivedWorld extends PlainWorld {
     this.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'removed');
   }
 
-  /** Starts it; the name by which it is refused. */
+  /** Starts the node, and returns the name of the error that rejects it. */
   refusalOf(machine: Machine): string {
     machine.endedBy = '';
     this.cluster.start(machine);
@@ -23,7 +23,7 @@ class LongLivedWorld extends PlainWorld {
   }
 }
 
-test('a node that was removed in its absence is refused ten years later', () => {
+test('a node that was removed while it was down is rejected ten years later', () => {
   const world = new LongLivedWorld(2, 31, { nodes: 4 });
   const absent = world.machineOf(4);
   const known = world.machineOf(1);

@@ -1,6 +1,6 @@
 /**
- * The meta group is recovered on two nodes that can't know of each other (docs/decisions/0027-one-cluster-state.md), in simulated time:
- * one of the two histories ends, and every node goes by the other one.
+ * The meta group is recovered on two nodes that can't reach each other (docs/decisions/0027-one-cluster-state.md). One
+ * of the two histories is discarded, and every node adopts the other.
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
@@ -8,7 +8,7 @@ import { recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-/** Where the meta group is led, as each machine that runs tells it. */
+/** The meta group's leader, as reported by each running machine. */
 function coordinators(world: PlainWorld): Set<number> {
   const told = new Set<number>();
   for (const machine of world.cluster.machines) {
@@ -27,7 +27,7 @@ function startAlone(world: PlainWorld, machine: Machine, value: string): void {
   world.set('repair.afterMs', value);
 }
 
-test('E140 of two recoveries that could not know of each other one gives way, and tells what is lost', () => {
+test('E140 one of two independent recoveries steps down and reports what is lost', () => {
   for (const seed of [71, 72]) {
     const world = new PlainWorld(2, seed);
     const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
@@ -56,7 +56,7 @@ test('E140 of two recoveries that could not know of each other one gives way, an
   }
 });
 
-test('E140 a second recovery is refused while the first one answers, from any node', () => {
+test('E140 a second recovery from any node is rejected while the first one is reachable', () => {
   const world = new PlainWorld(1, 73);
   const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
   for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');

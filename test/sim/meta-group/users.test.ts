@@ -1,4 +1,4 @@
-/** The table of users in a cluster: changes from several nodes, their way to all nodes, and lost nodes. */
+/** The cluster's user table: changes from several nodes, propagation to all nodes, and node failures. */
 import { expect, test } from 'vitest';
 import { authorizationOf } from '../../../src/adapters/index.js';
 import { META_GROUP } from '../../../src/base/index.js';
@@ -38,7 +38,7 @@ class UsersWorld extends PlainWorld {
   }
 }
 
-test('changes that several nodes make at once are all kept, and each is in force everywhere within a second', () => {
+test('concurrent changes from several nodes are all kept, and each takes effect everywhere within a second', () => {
   const world = new UsersWorld(1, 5, { nodes: 7 });
   const { machines } = world.cluster;
   expect(world.results(...machines.map((machine, i) => world.change(machine, 'addUser', `u${i}`)))).toEqual(
@@ -77,7 +77,7 @@ test('a change whose coordinator loses power is kept if it was acknowledged, and
   expect([...seen]).toEqual(expect.arrayContaining(['ok', 'OUTCOME_UNKNOWN']));
 });
 
-test('roles decide about control calls, answers hold no hashes, and a node that starts alone knows its users', () => {
+test('roles authorize control calls, responses contain no hashes, and a node that starts alone has its users', () => {
   const world = new UsersWorld(1, 7);
   const [first] = world.cluster.machines as [Machine];
   for (const role of ['admin', 'operator', 'monitor', 'writer'])

@@ -88,7 +88,7 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   expect(events[0]?.kind).toBe('cluster_founded');
 });
 
-test('events outlast a power loss, and can be read while the meta group has no majority', async () => {
+test('events survive a power loss, and can be read while the meta group has no majority', async () => {
   const world = await DoctorWorld.settled(2, 2);
   await world.type(`quorate shard checkpoint meta --endpoint ${firstUp(world).settings.grpc}`);
   world.run(3_000);
@@ -124,7 +124,7 @@ test('many elections make few entries, and an idle cluster makes none', async ()
   expect(replicas.filter(({ quiesced }) => !quiesced)).toEqual([]);
 });
 
-test('a storm of refused logins is folded, and names no password', async () => {
+test('a storm of rejected logins is aggregated, and no password is recorded', async () => {
   const world = await DoctorWorld.settled(1, 4);
   world.ask(['ACL', 'SETUSER', 'ann', 'on', '>right']);
   const index = metaIndex(world);

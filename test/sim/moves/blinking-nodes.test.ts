@@ -1,4 +1,4 @@
-/** What moves for nodes that go and come: nothing, or little. */
+/** Nodes that go down and come back cause few or no moves. */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -6,7 +6,7 @@ const SHARDS = 4;
 
 const REPAIR_AFTER_MS = 5_000;
 
-/** Four nodes that are even, one of which goes and comes. `held`: replicas on it before, which is what could move. */
+/** Four balanced nodes, one of which flaps. `held` is its initial replica count, which is how many could move. */
 function blink(downMs: readonly number[], upMs: number): { world: PlainWorld; held: number; moves: number } {
   const world = new PlainWorld(SHARDS, 35, { nodes: 4 });
   world.set('repair.afterMs', String(REPAIR_AFTER_MS));
@@ -31,21 +31,21 @@ function repeated(times: number, ...items: number[]): number[] {
   return Array.from({ length: times }, () => items).flat();
 }
 
-test('E86 a node that blinks for less than `repair.afterMs` makes nothing move, however often', () => {
+test('E86 repeated outages shorter than `repair.afterMs` cause no moves', () => {
   const { world, moves } = blink(repeated(5, 500, 2_500, REPAIR_AFTER_MS - 100), 2_000);
   expect(moves).toBe(0);
   world.run(15_000);
   expect(world.checkers.truth.state?.plans).toEqual([]);
 });
 
-test('E86 a node that flaps around `repair.afterMs` loses each replica once, and gets none before it has been there for a while', () => {
-  // It is missed some seconds after it went, and its time counts from then on.
+test('E86 a node that flaps around `repair.afterMs` loses each replica once, and gets none until it has been stable for a while', () => {
+  // The failure is detected after a few seconds, and the repair delay starts then.
   const { held, moves } = blink(repeated(3, 6_000, 9_000, 12_000, 15_000), 4_000);
   expect(moves).toBeGreaterThan(0);
   expect(moves).toBeLessThanOrEqual(held);
 });
 
-test('E86 a node that stays long enough each time to be given replicas is given none after the second repair within an hour', () => {
+test('E86 a node that stays up long enough to get replicas each time gets none after the second repair within an hour', () => {
   const { world, held, moves } = blink(repeated(5, 16_000), 20_000);
   const kinds = world.checkers.truth.state?.plans.map(({ kind }) => kind);
   expect(kinds).toEqual(['repair', 'rebalance', 'repair']);

@@ -1,10 +1,10 @@
-/** A shard moves while a node that has no part in it is dead for good: its machine refuses connections, again and again. */
+/** A shard moves while an uninvolved node is permanently down and its machine keeps refusing connections. */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, SHARDS } from '../worlds/witnessed-moves.js';
 
-/** A node that ended is waited for, since it may only be restarting: for 10 s at most. */
+/** The cluster waits up to 10 s for a node that exited, because it may only be restarting. */
 const WAITED_MS = 11_000;
 
 /** How long the move takes, in simulated time. */
@@ -27,6 +27,6 @@ function move(isBystanderDead: boolean): number {
   });
 }
 
-test('E141 a node that is dead for good is waited for once, and holds up no move after that', () => {
+test('E141 a permanently dead node delays one move, but no later ones', () => {
   expect(move(true)).toBeLessThan(move(false) + 2_000);
 });

@@ -1,6 +1,6 @@
 /**
- * Whoever leads a move is killed on the way, at the very event that brings it there: the coordinator in each phase of a plan, the
- * shard's own leader at each step of the joint change.
+ * Kills the node that drives a move at the exact event that starts a step: the coordinator in each phase of a plan, and
+ * the shard's leader at each step of the joint consensus change.
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
@@ -18,7 +18,7 @@ import {
   fill,
 } from '../worlds/witnessed-moves.js';
 
-/** Of a move, in their order; and `ending`: all moves are over, and the plan is not. */
+/** The phases of a move, in order, plus `ending`, in which all moves have finished but the plan hasn't. */
 const STAGES = ['planned', 'adding', 'catching_up', 'switching', 'cleaning', 'ending'] as const;
 
 function isAt(world: PlainWorld, id: number, stage: (typeof STAGES)[number]): boolean {
@@ -27,7 +27,7 @@ function isAt(world: PlainWorld, id: number, stage: (typeof STAGES)[number]): bo
   return moves.some(({ phase }) => phase === stage);
 }
 
-/** The coordinator dies at the event that brings the plan there, and is back some seconds later. */
+/** Kills the coordinator when the plan reaches `stage`, and restarts it a few seconds later. */
 function loseCoordinator(world: PlainWorld, id: number, stage: (typeof STAGES)[number]): void {
   world.stepUntil(stage, 30_000, () => isAt(world, id, stage));
   expect([stage, world.plan(id)?.state]).toEqual([stage, 'running']);
@@ -37,14 +37,14 @@ function loseCoordinator(world: PlainWorld, id: number, stage: (typeof STAGES)[n
   world.cluster.start(coordinator);
 }
 
-/** The move came to its end, whoever led it. */
+/** Checks that the move finished. */
 function expectMoved(world: PlainWorld, id: number, { from, to }: Ends, step: string): void {
   const holders = holdersOf(world.settle(() => true));
   const found = [world.plan(id)?.state, holders.includes(to.nodeId), holders.includes(from.nodeId)];
   expect([step, ...found]).toEqual([step, 'done', true, false]);
 }
 
-test('E120 whoever coordinates is killed in each phase of a move: the next one ends it, and nothing is lost', () => {
+test('E120 if the coordinator is killed in any phase of a move, its successor finishes the move without data loss', () => {
   for (const stage of STAGES) {
     const world = new PlainWorld(SHARDS, 38, { nodes: 4 });
     const keys = fill(world);
@@ -59,7 +59,7 @@ test('E120 whoever coordinates is killed in each phase of a move: the next one e
   }
 });
 
-test('E120 whoever coordinates is killed in each phase of the removal of a node: the node goes, and nothing is lost', () => {
+test('E120 if the coordinator is killed in any phase of a node removal, the node is removed without data loss', () => {
   for (const stage of STAGES) {
     const world = new PlainWorld(SHARDS, 39, { nodes: 4 });
     const keys = fill(world);
@@ -76,19 +76,19 @@ test('E120 whoever coordinates is killed in each phase of the removal of a node:
     );
     witnesses.check(50);
     keys.check();
-    // It ends itself when it hears that it was removed.
+    // The node exits when it learns that it was removed.
     expect(world.cluster.failure ?? '').toMatch(/^$|^n\d ended itself: removed: /);
   }
 });
 
-/** Steps of the change of members as the group's leader goes through them; each is true of its own configuration. */
+/** The steps of a membership change, each as a predicate on the leader's own configuration. */
 const JOINT_STEPS: readonly (readonly [string, (now: Configuration, before: Configuration) => boolean])[] = [
   ['a learner more', (now, before) => now.learners.length > before.learners.length],
   ['joint', (now) => now.outgoing.length > 0],
   ['joint is left', (now, before) => now.outgoing.length === 0 && now.version >= before.version + 3],
 ];
 
-test('E120 the leader of a shard is killed at each step of the joint change: the next one ends it, and nothing is lost', () => {
+test('E120 if the shard leader is killed at any step of the joint change, its successor finishes it without data loss', () => {
   for (const [step, isThere] of JOINT_STEPS) {
     const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
     const keys = fill(world);

@@ -1,6 +1,6 @@
 /**
- * A leader that joined its group by a snapshot from before it was a member, and a follower that needs that very snapshot: it has to take
- * it, although the snapshot's configuration doesn't know who sends it.
+ * A leader joined its group from a snapshot that predates its membership, and a follower needs that same snapshot. The
+ * follower must accept it, although the snapshot's configuration doesn't include the sender.
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
@@ -8,7 +8,7 @@ import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, KEY, SHARDS } from '../worlds/witnessed-moves.js';
 
-test('a follower that was away catches up by the snapshot of a newcomer that leads by now', () => {
+test('a follower that was down catches up from the snapshot of a new replica that has since become leader', () => {
   const world = new PlainWorld(SHARDS, 71, { nodes: 4 });
   const { cluster } = world;
   const leader = world.leaderOf(GROUP);
@@ -20,7 +20,7 @@ test('a follower that was away catches up by the snapshot of a newcomer that lea
   if (!away || !leaving || newcomer === undefined) throw new Error('no such nodes');
 
   cluster.crash(away, 'kill');
-  const keys = fill(world); // enough for a checkpoint, behind which the log goes
+  const keys = fill(world); // enough for a checkpoint, which truncates the log
   const wish = { action: 'migrate', group: GROUP, from: leaving.nodeId, to: newcomer.nodeId } as const;
   expect(world.manage(wish)).toMatchObject({ plan: { state: 'running' } });
   world.until('moved', 30_000, () => (world.look()?.plans.at(-1)?.state === 'done' ? null : 'not yet'));

@@ -1,6 +1,6 @@
 /**
- * What the coordinator counts of moves agrees with the plans in the cluster's state, with what the shards' own replicas know,
- * and with the bytes that newcomers got.
+ * The coordinator's move metrics match the plans in the cluster state, the state of the shards' replicas, and the bytes
+ * that new replicas received.
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse, PlanInfo } from '../../../src/ports/index.js';
@@ -8,7 +8,7 @@ import { CountingWorld } from '../worlds/counting-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARD = 1;
-/** Between two looks of a leader at its own hand-over; its clock may be off by a thousandth. */
+/** The interval at which a leader checks its own hand-over, allowing for 0.1% clock drift. */
 const LOOK_MS = 5.1;
 
 /** The shard's leader, one that follows it, and a node without a replica of it. */
@@ -37,12 +37,12 @@ function planOf(cluster: ClusterResponse | null, id: number): PlanInfo {
   return plan;
 }
 
-/** Of a gauge of the node that coordinates, which alone tells of plans. */
+/** Reads a gauge on the coordinator, which is the only node that reports plans. */
 function told(world: CountingWorld, gauge: string): number | undefined {
   return world.gaugesOf(world.leaderOf(0))[gauge];
 }
 
-/** How long the shard's leader has taken no writes since another one was about to lead. */
+/** Measures how long the shard's leader pauses writes for a leadership transfer. */
 function watchPause(world: CountingWorld, leader: Machine): () => number {
   // No other group's log is as long.
   const length = world.gaugesOf(leader)[`raft_commit_index ${SHARD}`];
@@ -62,7 +62,7 @@ function watchPause(world: CountingWorld, leader: Machine): () => number {
   return () => pausedMs;
 }
 
-test('a move that stands still is active, as far behind as the log is long, and taken back when its plan is', () => {
+test('a stalled move counts as active, lags by the length of the log, and is aborted with its plan', () => {
   const world = new CountingWorld(1, 41, { nodes: 4 });
   world.settle(() => true);
   world.set('rebalance', 'manual');
@@ -94,7 +94,7 @@ test('a move that stands still is active, as far behind as the log is long, and 
   expect(risen).not.toHaveProperty('migration_success_total');
 });
 
-test('a move whose target is gone for good fails for that', () => {
+test('a move fails if its target is permanently down', () => {
   const world = new CountingWorld(1, 44, { nodes: 4 });
   world.settle(() => true);
   world.set('rebalance', 'manual');
@@ -116,11 +116,11 @@ test('a move whose target is gone for good fails for that', () => {
   expect(risen).not.toHaveProperty('migration_success_total');
 });
 
-test('the bytes of a move are those that its newcomer got, and its pause is that of the leader that leaves', () => {
+test('a move reports the bytes that the new replica received and the write pause of the outgoing leader', () => {
   const world = new CountingWorld(1, 42, { nodes: 4 });
   world.settle(() => true);
   world.set('rebalance', 'manual');
-  // Past two checkpoints the log begins anew: a newcomer needs the whole state.
+  // After two checkpoints the log is truncated, so a new replica needs the whole state.
   const logBytes = (): number => world.gaugesOf(world.leaderOf(SHARD))[`log_bytes ${SHARD}`] ?? 0;
   const hasAllOf = (writes: number): boolean => logBytes() >= writes * 50_000;
   for (let i = 0; i < 100 || (i < 400 && hasAllOf(i)); i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
@@ -148,7 +148,7 @@ test('the bytes of a move are those that its newcomer got, and its pause is that
   expect(late).toBeLessThanOrEqual(LOOK_MS);
 });
 
-test('plans to make nodes even are counted by their end, with the time that they took', () => {
+test('rebalancing plans are counted by outcome, with their duration', () => {
   const world = new CountingWorld(4, 43);
   world.settle(() => true);
   world.cluster.add();

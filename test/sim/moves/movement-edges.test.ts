@@ -1,8 +1,9 @@
 /**
- * A shard that moves, and what may come between: its source asleep at the cut-over, its heir lost, its target full, its
- * coordinator killed or the move taken back in each phase, messages of the move before.
- * Method: writers and readers of one key at every node, in simulated time; an INCR that was answered is never answered again,
- * and no read is older than what was answered before it.
+ * Edge cases of a shard move: the source is paused during the cut-over, the next leader is lost, the target is full,
+ * the coordinator is killed or the move is aborted in each phase, or messages from the previous move arrive.
+ *
+ * Every node has writers and readers of one key. No two INCRs may return the same value, and no read may be older than
+ * an earlier reply.
  */
 import { expect, test } from 'vitest';
 import type { MovePhase } from '../../../src/meta/index.js';
@@ -23,7 +24,7 @@ import {
 } from '../worlds/witnessed-moves.js';
 import type { Machine } from '../world/cluster.js';
 
-test('E10 E72 E73 E74 a source that sleeps through its own cut-over acknowledges nothing and tells nothing old when it wakes', () => {
+test('E10 E72 E73 E74 a source that is paused during its cut-over acknowledges no write and serves no stale read afterward', () => {
   for (const phase of ['catching_up', 'switching', 'cleaning']) {
     const world = new PlainWorld(SHARDS, 31, { nodes: 4 });
     const ends = endsOf(world);
@@ -42,9 +43,9 @@ test('E10 E72 E73 E74 a source that sleeps through its own cut-over acknowledges
 });
 
 interface Abort {
-  /** In which group 0 has the move when the wish to abort it comes. */
+  /** The move's phase in the meta group when the abort request arrives. */
   readonly phase: MovePhase;
-  /** What there must be besides, so that there is something to take back. */
+  /** An extra condition which ensures that there is something to roll back. */
   readonly isReady?: (ends: Ends) => boolean;
   readonly isFromLeader?: boolean;
   readonly outcome: 'aborted' | 'done';
@@ -55,7 +56,7 @@ const ABORTS: readonly Abort[] = [
   { phase: 'adding', isReady: ({ from }) => hasLearner(from), outcome: 'aborted' },
   { phase: 'catching_up', isReady: ({ to }) => receivedOf(to) > 0, outcome: 'aborted' },
   { phase: 'switching', outcome: 'aborted' },
-  // Without a leader to hand over the change of members is as good as made: such a move ends as planned.
+  // With no leadership to transfer, the membership change is nearly complete, so the move finishes as planned.
   { phase: 'switching', isFromLeader: false, outcome: 'done' },
   { phase: 'cleaning', outcome: 'done' },
 ];
@@ -68,7 +69,7 @@ function filesOf({ disk }: Machine): string[] {
   return disk.filesBelow(`/data/checkpoints/g${GROUP}`);
 }
 
-/** Bytes of the checkpoint that is on its way to the machine. */
+/** Bytes that the machine has received of the checkpoint in flight. */
 function receivedOf({ life }: Machine): number {
   const replica = life?.node.status().replicas.find(({ group }) => group === GROUP);
   return replica?.snapshotIn?.receivedBytes ?? 0;
@@ -78,7 +79,7 @@ function hasReplica(world: PlainWorld, machine: Machine): boolean {
   return world.cluster.status(machine)?.replicas.some(({ group }) => group === GROUP) === true;
 }
 
-/** Sends the wish in the phase, and makes sure that group 0 had the move in that phase still when it got it. */
+/** Sends the abort request, and checks that the move was still in `phase` when the meta group received it. */
 function abortIn(world: PlainWorld, { phase, isReady }: Abort, id: number, ends: Ends): void {
   const phaseNow = (): MovePhase | undefined => world.plan(id)?.moves[0]?.phase;
   world.stepUntil(phase, 30_000, () => phaseNow() === phase && isReady?.(ends) !== false);
@@ -93,11 +94,11 @@ function abortIn(world: PlainWorld, { phase, isReady }: Abort, id: number, ends:
   expect(met).toBe(phase);
 }
 
-test('E75 E76 a move that is aborted in any phase leaves the source whole and nothing at the target, or ends as planned', () => {
+test('E75 E76 a move that is aborted in any phase either leaves the source intact and the target empty, or finishes as planned', () => {
   for (const abort of ABORTS) {
     const world = new PlainWorld(SHARDS, 32, { nodes: 4 });
     const keys = fill(world);
-    // Slow enough for a look at half of it.
+    // Slow enough to observe a half-finished transfer.
     if (abort.phase === 'catching_up') world.set('moves.bytesPerSecondMax', '64kb');
     const ends = endsOf(world, abort.isFromLeader ?? true);
     const before = holdersOf(world.look() as ClusterResponse);
@@ -117,7 +118,7 @@ test('E75 E76 a move that is aborted in any phase leaves the source whole and no
   }
 });
 
-test('E76 a target whose disk is full ends the move with its own words for the reason, and the source serves on', () => {
+test('E76 a target with a full disk fails the move with its own error message, and the source keeps serving', () => {
   const world = new PlainWorld(SHARDS, 36, { nodes: 4 });
   const keys = fill(world);
   world.set('rebalance', 'manual');
@@ -133,7 +134,7 @@ test('E76 a target whose disk is full ends the move with its own words for the r
   expect(holdersOf(world.settle(() => true))).toEqual(before);
   world.run(2_000);
   expect([hasReplica(world, ends.to), filesOf(ends.to)]).toEqual([false, []]);
-  // Writes are refused at the door of the node that has no room, and nowhere else.
+  // Only the node with the full disk rejects writes.
   expect([...new Set(witnesses.errors)]).toEqual([
     expect.stringMatching(/^MISCONF .*this node is low on disk/),
   ]);
@@ -143,18 +144,18 @@ test('E76 a target whose disk is full ends the move with its own words for the r
   expect(world.cluster.failure).toBeNull();
 });
 
-/** Writes may be paused for so long, as `moves.pauseMsMax` has it. */
+/** The longest allowed write pause (`moves.pauseMsMax`). */
 const PAUSE_MS_MAX = 200;
 
-/** The node that is to take over; 0 while the machine hands no leadership over for which it has paused writes. */
+/** The target node of a leadership transfer, or 0 if the machine hasn't paused writes for one. */
 function heirOf({ rafts }: Machine): number {
   const raft = rafts.find(({ isTransferring }) => isTransferring);
   const heir = raft?.status().transferTarget;
   return raft?.configuration.homes.find(({ replica }) => replica === heir)?.node ?? 0;
 }
 
-test('E79 the heir dies while writes are paused for it: they go on within 2 s and without it, and so does the move', () => {
-  // The heir has yet to hear of it, or leads already.
+test('E79 if the transfer target dies while writes are paused, writes resume within 2 s and the move continues', () => {
+  // The target either hasn't been notified yet, or is already the leader.
   for (const isLate of [false, true]) {
     const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
     const ends = endsOf(world);
@@ -180,7 +181,7 @@ test('E79 the heir dies while writes are paused for it: they go on within 2 s an
   }
 });
 
-test('E79 a shard that loses both heirs while it is handed over serves again once they are back, and the move ends', () => {
+test('E79 a shard that loses both transfer targets serves again once they are back, and the move finishes', () => {
   const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
   const ends = endsOf(world);
   const witnesses = new Witnesses(world);
@@ -197,7 +198,7 @@ test('E79 a shard that loses both heirs while it is handed over serves again onc
   witnesses.check(50);
 });
 
-test('E80 a shard goes there and back under load, over a network that repeats and delays', () => {
+test('E80 a shard moves away and back under load, over a network that duplicates and delays messages', () => {
   const network = { duplicate: 0.2, reorder: 0.2, delayMs: [0.1, 8] as const };
   const world = new PlainWorld(SHARDS, 34, { nodes: 4, network });
   const ends = endsOf(world);
@@ -211,7 +212,7 @@ test('E80 a shard goes there and back under load, over a network that repeats an
   witnesses.check(100);
 });
 
-/** Of each replica of the shard what a message could change. */
+/** The state that a message could change, for each of the shard's replicas. */
 function statesOf(world: PlainWorld): unknown[] {
   return world.cluster.machines.flatMap((machine) => {
     const replica = world.cluster.status(machine)?.replicas.find(({ group }) => group === GROUP);
@@ -221,7 +222,7 @@ function statesOf(world: PlainWorld): unknown[] {
   });
 }
 
-test('E81 all messages and orders of a move come once more while the shard moves back, and after it: they change nothing', () => {
+test('E81 replaying all messages and orders of a move, during and after the move back, changes nothing', () => {
   for (const isFromLeader of [true, false]) {
     const world = new PlainWorld(SHARDS, 37, { nodes: 4 });
     const ends = endsOf(world, isFromLeader);

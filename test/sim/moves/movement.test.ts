@@ -1,6 +1,6 @@
 /**
- * Replicas that move between real nodes in simulated time, driven by the real coordinator: nodes come, are emptied and leave
- * while clients write; whoever coordinates may be lost at any phase.
+ * The real coordinator moves replicas between real nodes in simulated time. Nodes join, drain and leave while clients
+ * write, and the coordinator may fail in any phase.
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse, ManageResponse } from '../../../src/ports/index.js';
@@ -45,7 +45,7 @@ test('a node is drained and removed under load; the last ones that are needed st
   world.checkWriters();
 });
 
-test('a node that is drained first gives up all that it leads, group 0 too, and only then its replicas move', () => {
+test('a draining node first transfers leadership of all groups, including the meta group, and only then its replicas move', () => {
   const world = new PlainWorld(12, 13, { nodes: 4 });
   world.write();
   const groups = Array.from({ length: 13 }, (_, group) => group);
@@ -63,7 +63,7 @@ test('a node that is drained first gives up all that it leads, group 0 too, and 
   world.checkWriters();
 });
 
-test('a node is removed while it drains: what was under way is taken back, and the removal ends', () => {
+test('removing a draining node aborts the moves in progress, and the removal finishes', () => {
   const world = new PlainWorld(SHARDS, 12, { nodes: 4 });
   world.write();
   world.manage({ action: 'drain', node: 2 });
@@ -79,7 +79,7 @@ test('a node is removed while it drains: what was under way is taken back, and t
   world.checkWriters();
 });
 
-test('a shard is moved by hand, and what can not be is refused by name', () => {
+test('a shard is moved manually, and impossible moves are rejected with specific errors', () => {
   const world = new PlainWorld(SHARDS, 9, { nodes: 4 });
   world.write();
   const shard = world.look()?.shards.find(({ id }) => id === 1);
@@ -99,7 +99,7 @@ test('a shard is moved by hand, and what can not be is refused by name', () => {
   world.checkWriters();
 });
 
-test('E120 whoever coordinates is killed again and again: the next one takes up all earlier plans, and they end', () => {
+test('E120 the coordinator is killed repeatedly, and each successor resumes all earlier plans until they finish', () => {
   const world = new PlainWorld(SHARDS, 10, { nodes: 5 });
   expect(world.manage({ action: 'remove', node: 5 })).toMatchObject({ plan: { state: 'running' } });
   for (let i = 0; i < 8; i++) {
@@ -114,7 +114,7 @@ test('E120 whoever coordinates is killed again and again: the next one takes up 
   expect(cluster.shards.flatMap(({ replicas }) => replicas).some(({ node }) => node === 5)).toBe(false);
 });
 
-test('replicas of a node that stays down are rebuilt elsewhere, once the others miss it too', () => {
+test('replicas of a node that stays down are rebuilt elsewhere once the other nodes also detect the failure', () => {
   const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
   world.write();
   const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
@@ -134,7 +134,7 @@ test('replicas of a node that stays down are rebuilt elsewhere, once the others 
     expect(errors.filter((error) => !/OUTCOMEUNKNOWN/.test(error))).toEqual([]);
 });
 
-test('a node that runs is given up when most of the others miss it, and not when the coordinator alone does', () => {
+test('a running node is declared down when most nodes cannot reach it, but not when only the coordinator cannot', () => {
   const world = new PlainWorld(SHARDS, 12, { nodes: 5 });
   world.set('repair.afterMs', '5000');
   world.run(15_000);
@@ -152,7 +152,7 @@ test('a node that runs is given up when most of the others miss it, and not when
   expect(unheardBy()).toEqual([coordinator]);
   expect(repaired()).toEqual([]);
 
-  // What the others say comes to the coordinator by gossip, and one node still hears the missed one.
+  // The other nodes' reports reach the coordinator by gossip, and one node can still reach the partitioned node.
   for (const node of others) world.network.cut(node, missed);
   world.settle(({ nodes }) => nodes.find(({ id }) => id === missed)?.replicas === 0);
   expect(repaired()).toContain(missed);
@@ -163,7 +163,7 @@ test('a node that runs is given up when most of the others miss it, and not when
   expect(unheardBy()).toEqual([]);
 });
 
-test('a leader that only one of the others reaches gives way, and the rest of the cluster writes again', () => {
+test('a leader that only one other node can reach steps down, and the rest of the cluster accepts writes again', () => {
   const world = new PlainWorld(SHARDS, 13, { nodes: 5 });
   world.run(15_000);
   const shard = world.look()?.shards.find(({ id, leader }) => id > 0 && leader !== world.leaderOf(0).nodeId);
@@ -181,6 +181,6 @@ test('a leader that only one of the others reaches gives way, and the rest of th
   world.write();
   world.run(3_000);
   const stuck = world.writers.filter(({ answers }) => answers.length === 0);
-  // The one whose node is on its own gets as far as its friend.
+  // A writer on the isolated node can reach only that node's one remaining peer.
   expect(stuck.length).toBeLessThanOrEqual(1);
 });

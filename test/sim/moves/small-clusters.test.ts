@@ -1,6 +1,6 @@
 /**
- * Clusters of one and of two nodes: any of them may be lost and come back. Nothing acknowledged is lost, and as long as a quorum
- * is away clients hear so.
+ * Clusters of one and two nodes, in which any node may fail and return. No acknowledged write is lost, and clients get
+ * an error while there is no quorum.
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -13,7 +13,7 @@ function isBack(world: PlainWorld): string | null {
   return world.cluster.ready ? null : 'not ready';
 }
 
-test('E118 a cluster of one node that is killed comes back by itself with all it had', () => {
+test('E118 a single-node cluster that is killed recovers automatically with all its data', () => {
   const world = new PlainWorld(SHARDS, 51, { nodes: 1 });
   const keys = new ShardKeys(world, KEYS, 100);
   const [only] = world.cluster.machines;
@@ -31,14 +31,14 @@ test('E118 a cluster of one node that is killed comes back by itself with all it
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E118 a cluster of two nodes stands the loss of either one until it is back', () => {
+test('E118 a two-node cluster survives the temporary loss of either node', () => {
   const world = new PlainWorld(SHARDS, 52, { nodes: 2 });
   world.run(15_000);
   for (const lost of world.cluster.machines) {
     const keys = new ShardKeys(world, KEYS, 100);
     world.cluster.crash(lost, 'power');
     world.run(3_000);
-    // Both hold every shard: one alone is no majority, and must not pretend to be one.
+    // Both nodes hold every shard, so one alone isn't a majority and must not act as one.
     const before = world.writers.length;
     for (const [i, machine] of world.cluster.machines.entries())
       if (machine.life !== null) world.writeTo(i, `lonely-${lost.nodeId}`);
