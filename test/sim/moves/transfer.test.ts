@@ -1,6 +1,6 @@
 /**
- * A leader that is moved on purpose while writers are at work, through whole nodes in simulated time: what the writers
- * see of it, whichever node they are connected to.
+ * What writers observe during a leadership transfer, on whichever node they are connected to. Uses complete nodes in
+ * simulated time.
  */
 import { expect, test } from 'vitest';
 import { slotOfKey } from '../../../src/base/index.js';
@@ -11,7 +11,7 @@ const SHARDS = 4;
 const GROUP = 1;
 const TRANSFERS = 8;
 const BETWEEN_MS = 100;
-/** Until leaderships are where placement wants them. */
+/** Time for leaders to reach their preferred nodes. */
 const BALANCED_MS = 1_500;
 
 /** Keys of the group that is moved. */
@@ -25,7 +25,7 @@ function keysOf(count: number): string[] {
   return keys;
 }
 
-test('E20 writers of a leader that goes round the nodes: none is refused or counted twice, and none waits long', () => {
+test('E20 as leadership rotates through the nodes, no write is rejected, applied twice or delayed for long', () => {
   const world = new PlainWorld(SHARDS, 20, { network: { delayMs: [0.1, 0.3] } });
   const { cluster } = world;
   world.run(BALANCED_MS);
@@ -46,8 +46,9 @@ test('E20 writers of a leader that goes round the nodes: none is refused or coun
     expect(cluster.leaders(GROUP)).toEqual([to]);
     pauses.push(worst());
   }
-  // Catching up, the order, votes and the first entry take six messages and three fsyncs, one after the other: at most
-  // 1.8 and 3.3 ms here; then the command itself. Without commands held back, and routes that wait for a timer, it is 30.
+  // Catch-up, the transfer order, the votes and the first entry take six messages and three fsyncs in sequence (at most
+  // 1.8 and 3.3 ms here), followed by the command itself. If commands weren't held back and routing waited for a timer,
+  // the pause would be 30 ms.
   expect(Math.max(...pauses)).toBeLessThan(10);
   for (const { answers, errors } of counters) {
     expect(errors).toEqual([]);

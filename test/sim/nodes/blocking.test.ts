@@ -130,7 +130,7 @@ test('E208 a client is served while its node has no link to the leader, and so g
   expect(world.reply(client, 15_000)).toBe('[q job]');
 });
 
-test('the turn of clients whose node is paused passes on', () => {
+test('blocked clients on a paused node lose their turn to the next client', () => {
   const world = new BlockingWorld(1, 5);
   const [leader, paused, other] = world.roles;
   for (let i = 0; i < 50; i++) new Client(world, paused).send('BRPOP q 0');
@@ -169,7 +169,7 @@ test('without a quorum clients get nil at their timeouts and no error, and the o
   ]);
 });
 
-test('E207 a try whose answer is lost past the timeout still brings its element', () => {
+test('E207 an attempt whose response is delayed past the timeout still delivers its element', () => {
   const world = new BlockingWorld(1, 7);
   const [leader, follower, third] = world.roles;
   const client = world.block(follower, 'BRPOPLPUSH q active 0.3');
@@ -183,7 +183,7 @@ test('E207 a try whose answer is lost past the timeout still brings its element'
   expect(world.reply(client, 10_000)).toBe('job');
 });
 
-test('E204 a client that closes while it is parked, or during its try, takes nothing', () => {
+test('E204 a client that disconnects while parked or during an attempt consumes nothing', () => {
   const world = new BlockingWorld(1, 8);
   const [leader, follower] = world.roles;
   const producer = new Client(world, leader);

@@ -1,17 +1,17 @@
 /**
- * The connection between two nodes is broken, and everybody else hears both: their clients reach every shard all the same, by
- * way of a third node (docs/decisions/0023-around-a-broken-connection.md).
+ * The link between two nodes is broken, but all other nodes can reach both. Their clients still reach every shard
+ * through a third node (docs/decisions/0023-around-a-broken-connection.md).
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { keysOf } from '../clients/shard-keys.js';
 
 const SHARDS = 6;
-/** Links lost with commands in flight, a second until they are gone around, and what nodes do at their own pace. */
+/** Covers losing a link with commands in flight, a second to route around it, and the nodes' periodic work. */
 const PAUSE_MS_MAX = 2_000;
 /**
- * A connection that breaks without a word is given up after this long. Commands on it would else outlive their deadlines in the half
- * of all runs in which the break is silent, and their outcomes would rightly be unknown.
+ * A silently broken connection is closed after this long. Otherwise, in half of the runs with a silent break, its
+ * commands would miss their deadlines and correctly end with an unknown outcome.
  */
 const NOTICED_MS = 1_000;
 

@@ -1,6 +1,6 @@
 /**
- * Nodes that come back at other addresses, in simulated time. Addresses in the meta group's state can't help them: it has no
- * leader before they have found each other (docs/decisions/0028-changed-addresses.md).
+ * Nodes that restart at different addresses. The addresses in the meta group's state don't help, because the group has
+ * no leader until the nodes have found each other (docs/decisions/0028-changed-addresses.md).
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -17,7 +17,7 @@ const fresh = ({ index }: Machine): Addresses => ({
   peer: `new${index + 1}:7650`,
 });
 
-/** All stop, and some come back elsewhere. `seedOf`: the only node that one is told of. */
+/** Stops all nodes and restarts some at new addresses. `seedOf` returns the only seed that a node is given. */
 function restartElsewhere(
   world: PlainWorld,
   addressesOf: (machine: Machine) => Addresses | null,
@@ -35,7 +35,7 @@ function restartElsewhere(
   for (const machine of cluster.machines) cluster.start(machine);
 }
 
-/** Every node serves, and the cluster's map names the addresses of now. */
+/** Checks that every node serves and that the cluster map has the current addresses. */
 function expectWhole(world: PlainWorld): void {
   const { cluster } = world;
   world.until('ready', READY_MS_MAX, () => (cluster.ready ? null : 'not ready'));
@@ -49,7 +49,7 @@ function expectWhole(world: PlainWorld): void {
   expect(cluster.failure).toBeNull();
 }
 
-test('E153 all nodes come back at new addresses, and each is told of one other', () => {
+test('E153 all nodes restart at new addresses, each with one seed', () => {
   for (const nodes of [3, 5]) {
     const world = new PlainWorld(SHARDS, 70 + nodes, { nodes });
     const { machines } = world.cluster;
@@ -58,27 +58,27 @@ test('E153 all nodes come back at new addresses, and each is told of one other',
   }
 });
 
-test('E153 all nodes but one come back at new addresses, and nobody is told anything', () => {
+test('E153 all nodes but one restart at new addresses, without seeds', () => {
   const world = new PlainWorld(SHARDS, 76, { nodes: 5 });
   restartElsewhere(world, (machine) => (machine.index === 3 ? null : fresh(machine)));
   expectWhole(world);
 });
 
-test('E154 nodes come back at each other’s addresses, and nobody is told anything', () => {
+test('E154 nodes restart at each other’s addresses, without seeds', () => {
   const world = new PlainWorld(SHARDS, 77);
   const before = world.cluster.machines.map(({ settings }) => settings);
   restartElsewhere(world, ({ index }) => before[(index + 1) % before.length] ?? null);
   expectWhole(world);
 });
 
-test('E154 two nodes that are a whole cluster exchange their addresses', () => {
+test('E154 the nodes of a two-node cluster swap addresses', () => {
   const world = new PlainWorld(SHARDS, 79, { nodes: 2 });
   const before = world.cluster.machines.map(({ settings }) => settings);
   restartElsewhere(world, ({ index }) => before[1 - index] ?? null);
   expectWhole(world);
 });
 
-test('E155 one node comes back at a new address while the others run, and nobody is told anything', () => {
+test('E155 one node restarts at a new address while the others run, without seeds', () => {
   const world = new PlainWorld(SHARDS, 78);
   const { cluster } = world;
   const machine = world.leaderOf(0);

@@ -1,4 +1,4 @@
-/** All clocks of a cluster step ahead by a day, and come back: a time service that was wrong for a while. */
+/** All clocks in a cluster jump ahead by a day and then back, as if the time service had been wrong for a while. */
 import { expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -41,7 +41,7 @@ test.each([DAY_MS, -DAY_MS])(
   },
 );
 
-test('E127 a leader that hears only one other node does not take the clocks of silent nodes for right ones', () => {
+test('E127 a leader that reaches only one other node does not assume that the clocks of silent nodes are correct', () => {
   const HOUR_MS = 3_600_000;
   const world = new PlainWorld(5, 9, { nodes: 5 });
   const { cluster, network } = world;

@@ -1,4 +1,4 @@
-/** Clocks that nobody keeps together: however far they are apart, and whoever is down, every group gets its leader. */
+/** With unsynchronized clocks, every group elects a leader, regardless of the skew and of which node is down. */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -10,7 +10,9 @@ function isLed(world: PlainWorld): string | null {
   return missing.length === 0 ? null : `groups without a leader: ${missing.join()}`;
 }
 
-/** Clocks are `apartMs` from one to the next; the node in the middle ends. Returns how long groups were without a leader. */
+/**
+ * Sets the clocks `apartMs` apart and stops the node with the median clock. Returns how long groups were leaderless.
+ */
 function timeWithout(apartMs: number, end: (world: PlainWorld) => void): number {
   const world = new PlainWorld(4, 5);
   world.cluster.machines.forEach((machine, i) => (machine.clock.wallOffsetMs = i * apartMs));
@@ -20,7 +22,7 @@ function timeWithout(apartMs: number, end: (world: PlainWorld) => void): number 
   return world.until('led again', 60_000, () => isLed(world));
 }
 
-test('E148 the node with the middle clock ends: its groups are led again as soon as with equal clocks', () => {
+test('E148 when the node with the median clock exits, its groups elect leaders as fast as with synchronized clocks', () => {
   const end = (world: PlainWorld): void => {
     const [, middle] = world.cluster.machines;
     if (middle !== undefined) world.cluster.crash(middle, 'kill');
@@ -29,7 +31,7 @@ test('E148 the node with the middle clock ends: its groups are led again as soon
   expect(timeWithout(APART_MS, end)).toBeLessThanOrEqual(equalMs + 300);
 });
 
-test('E148 the node with the middle clock can no longer be reached: its groups are led again within seconds', () => {
+test('E148 when the node with the median clock becomes unreachable, its groups elect leaders within seconds', () => {
   const world = new PlainWorld(4, 5);
   const { cluster, network } = world;
   cluster.machines.forEach((machine, i) => (machine.clock.wallOffsetMs = i * APART_MS));
@@ -42,7 +44,7 @@ test('E148 the node with the middle clock can no longer be reached: its groups a
   expect(world.until('led again', 60_000, () => (isLedByOthers() ? null : 'not led'))).toBeLessThan(5000);
 });
 
-test('E148 five clocks far apart: groups are led that have no replica near the median', () => {
+test('E148 with five widely skewed clocks, groups without a replica near the median still elect a leader', () => {
   const world = new PlainWorld(4, 5, { nodes: 5 });
   const { cluster } = world;
   cluster.machines.forEach((machine, i) => (machine.clock.wallOffsetMs = i * APART_MS));

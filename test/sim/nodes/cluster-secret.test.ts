@@ -1,4 +1,4 @@
-/** How nodes come to have one cluster secret, and who is kept out (docs/decisions/0046-cluster-secret.md). */
+/** How nodes agree on one cluster secret, and which servers are rejected (docs/decisions/0046-cluster-secret.md). */
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { parseJoinToken, type JoinToken } from '../../../src/codec/index.js';
@@ -72,7 +72,7 @@ test('the first servers share a token, and need none once they have the secret',
   expect([...network.unprovenCalls]).toEqual(['hello']);
 });
 
-test('a server joins only with a token of the cluster that has not expired, and says what it lacks', () => {
+test('a server joins only with an unexpired token for the cluster, and reports what is missing', () => {
   const { world, cluster, network, call, settle, restartAll, problemsOf } = begin(2);
   const tokenFor = (validMs: number) =>
     parseJoinToken((call('joinToken', { validMs }) as { token: string }).token);
@@ -97,7 +97,7 @@ test('a server joins only with a token of the cluster that has not expired, and 
   restartAll();
 });
 
-test('at the port for clients a stranger learns the way to the port for nodes, and changes nothing', () => {
+test('on the client port, an unknown server learns the peer address and can change nothing', () => {
   const { world, cluster, call, settle } = begin(3, true);
   world.run(1_000);
   expect(call('hello', { from: STRANGER, clusterId: '' })).toMatchObject({
@@ -117,7 +117,7 @@ test('at the port for clients a stranger learns the way to the port for nodes, a
   expect(world.look()?.nodes).toHaveLength(3);
 });
 
-test('a founder that crashes before it has told the others gives them the first state after its restart', () => {
+test('a bootstrap node that crashes before notifying the other nodes sends them the initial state after its restart', () => {
   const { world, cluster, settle } = begin(1, true);
   const [founder] = world.three;
   cluster.init(() => undefined);
@@ -129,7 +129,7 @@ test('a founder that crashes before it has told the others gives them the first 
   settle();
 });
 
-test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one secret (%i)', (seed) => {
+test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during cluster creation leaves one secret (%i)', (seed) => {
   const { world, cluster, network, settle, restartAll } = begin(seed, true);
   const victim = world.three[seed % 2] as Machine;
   cluster.init(() => undefined);

@@ -1,7 +1,7 @@
 /**
- * Goal: no control call, however odd, ends a node, loses data or replicas, or gets no answer or an endless one. Method: valid
- * requests of every kind with some of their fields replaced by extremes, sent to both ports of every node: before there is a
- * cluster, and in one, to the node that leads the meta group and to others.
+ * No malformed control call may crash a node, lose data or replicas, go unanswered, or get an unbounded response. The
+ * test takes valid requests of every kind, replaces some fields with extreme values, and sends them to both ports of
+ * every node, before and after the cluster is created.
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -14,7 +14,7 @@ import { keysOf, ShardKeys } from '../clients/shard-keys.js';
 const RUN_MS_MAX = 300_000;
 const SHARDS = 2;
 const CALL_MS = 2_000;
-/** What a thousand shards take in a status. */
+/** The size of a status response with a thousand shards. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
 
 type Requests = { readonly [M in ControlMethod]: readonly ControlMethods[M]['request'][] };
@@ -28,7 +28,7 @@ interface Facts {
   readonly version: number;
 }
 
-/** Each kind as it could be right, by what is known of the cluster. What takes data away when it is obeyed is left out. */
+/** A plausible request of each kind for this cluster. Requests that would delete data are omitted. */
 function validRequests({ clusterId, term, version }: Facts): Requests {
   const from = makeInstance(77);
   const state = encodeMetaState(makeState(3));
@@ -150,10 +150,12 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
 }
 
 const METHODS = Object.keys(validRequests({ clusterId: '', term: 0, version: 0 })) as ControlMethod[];
-/** Which call the message is; not a field that could hold anything else. */
+/** These fields select the call, so they aren't mutated. */
 const KINDS = new Set(['action', 'step']);
 
-/** Replaces some fields, with the type that the wire gives them. `odds`: one byte a field; high ones change it. */
+/**
+ * Replaces some fields with values of the same wire type. `odds` has one byte per field, and high bytes select a field.
+ */
 function mutated(value: unknown, odds: readonly number[], at = { field: 0 }): unknown {
   const odd = odds[at.field % Math.max(1, odds.length)] ?? 0;
   if (Array.isArray(value)) return odd > 250 ? [] : value.map((item) => mutated(item, odds, at));
@@ -179,7 +181,7 @@ const oddCall = fc.record({
 });
 type OddCall = typeof oddCall extends fc.Arbitrary<infer T> ? T : never;
 
-/** Each call is answered once, and shortly. */
+/** Checks that each call gets exactly one response of bounded size. */
 function send(world: PlainWorld, calls: readonly OddCall[], facts: Facts): void {
   const client = world.network.control(world.loop.owner()).client;
   const requests = validRequests(facts);
@@ -204,36 +206,44 @@ function send(world: PlainWorld, calls: readonly OddCall[], facts: Facts): void 
   );
 }
 
-test('E133 odd control calls harm no server that waits for a cluster', { timeout: RUN_MS_MAX }, () => {
-  fc.assert(
-    fc.property(fc.array(oddCall, { minLength: 20, maxLength: 60 }), (calls) => {
-      const world = new PlainWorld(SHARDS, 154, { isUnfounded: true });
-      world.run(1_000);
-      send(world, calls, { clusterId: '', term: 0, version: 0 });
-    }),
-    { numRuns: 15, seed: 154, includeErrorInReport: true, endOnFailure: true },
-  );
-});
+test(
+  'E133 malformed control calls do not harm a server that waits for a cluster',
+  { timeout: RUN_MS_MAX },
+  () => {
+    fc.assert(
+      fc.property(fc.array(oddCall, { minLength: 20, maxLength: 60 }), (calls) => {
+        const world = new PlainWorld(SHARDS, 154, { isUnfounded: true });
+        world.run(1_000);
+        send(world, calls, { clusterId: '', term: 0, version: 0 });
+      }),
+      { numRuns: 15, seed: 154, includeErrorInReport: true, endOnFailure: true },
+    );
+  },
+);
 
-test('E133 odd control calls harm no member: all keys and replicas stay', { timeout: RUN_MS_MAX }, () => {
-  const keys = [1, 2].flatMap((group) => keysOf(group, SHARDS, 20));
-  fc.assert(
-    fc.property(fc.array(oddCall, { minLength: 40, maxLength: 100 }), (calls) => {
-      const world = new PlainWorld(SHARDS, 155);
-      world.run(2_000);
-      // The map may be made wrong here: what it does not name for a while is no orphan.
-      world.loop.afterEvent = () => world.checkers.check();
-      const stored = new ShardKeys(world, keys, 50);
-      const status = world.leaderOf(0).life?.node.status();
-      const term = status?.replicas.find(({ group }) => group === 0)?.term ?? 0;
-      send(world, calls, { clusterId: status?.clusterId ?? '', term, version: 1 });
-      world.run(5_000);
-      stored.check();
-      stored.write();
-    }),
-    { numRuns: 12, seed: 154, includeErrorInReport: true, endOnFailure: true },
-  );
-});
+test(
+  'E133 malformed control calls do not harm a member or lose keys or replicas',
+  { timeout: RUN_MS_MAX },
+  () => {
+    const keys = [1, 2].flatMap((group) => keysOf(group, SHARDS, 20));
+    fc.assert(
+      fc.property(fc.array(oddCall, { minLength: 40, maxLength: 100 }), (calls) => {
+        const world = new PlainWorld(SHARDS, 155);
+        world.run(2_000);
+        // These calls may corrupt the map, so a replica that it temporarily omits isn't an orphan.
+        world.loop.afterEvent = () => world.checkers.check();
+        const stored = new ShardKeys(world, keys, 50);
+        const status = world.leaderOf(0).life?.node.status();
+        const term = status?.replicas.find(({ group }) => group === 0)?.term ?? 0;
+        send(world, calls, { clusterId: status?.clusterId ?? '', term, version: 1 });
+        world.run(5_000);
+        stored.check();
+        stored.write();
+      }),
+      { numRuns: 12, seed: 154, includeErrorInReport: true, endOnFailure: true },
+    );
+  },
+);
 
 test(
   'E133 a server that waits for a cluster remembers a bounded number of others',

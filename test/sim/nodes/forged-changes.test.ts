@@ -1,4 +1,7 @@
-/** The command `changes` and its results, forged by somebody who speaks as a node: no node ends, and watches go on afterwards. */
+/**
+ * An attacker who impersonates a node forges the `changes` command and its results. No node crashes, and watches
+ * continue afterward.
+ */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, must, type Prng } from '../../../src/base/index.js';
 import { ForwardRequestWriter, ForwardResponseWriter } from '../../../src/codec/index.js';
@@ -8,10 +11,10 @@ import { playing, type CacheWorld } from '../worlds/cache-world.js';
 
 const SHARDS = 4;
 const OPTIONS = { shards: SHARDS, feed: { bytesMax: 4096, eventsMax: 8 } };
-/** Where the first id is in a frame of requests: behind version, kind, the map's version and the count. */
+/** Offset of the first id in a request frame, after the version, kind, map version and count. */
 const FIRST_ID_AT = 14;
 
-/** Each node hears the frame from each of the others. */
+/** Delivers the frame to each node from each other node. */
 function tellAll({ cluster, network }: CacheWorld, frame: Uint8Array): void {
   for (const to of cluster.machines) {
     const peers = must(
@@ -23,7 +26,7 @@ function tellAll({ cluster, network }: CacheWorld, frame: Uint8Array): void {
   }
 }
 
-/** Positions in and around the feed's window, and now and then other bytes behind the op, or too few. */
+/** Uses positions in and around the feed's window, and sometimes garbage or too few bytes after the op. */
 function forgedCommand(prng: Prng): Uint8Array {
   const number = (max: number): number => (prng.chance(0.1) ? Number.MAX_SAFE_INTEGER : prng.below(max));
   const position = { index: number(40), term: number(4), version: number(30) };
@@ -66,7 +69,7 @@ test(
 );
 
 test(
-  'a result that is cut off counts as a failed read, and the watch goes on',
+  'a truncated result counts as a failed read, and the watch continues',
   playing(async (cache, world) => {
     const { prng, network } = world;
     let forged = 0;
@@ -81,7 +84,7 @@ test(
       const response = new ForwardResponseWriter();
       response.begin(1);
       response.add(new DataView(frame.slice().buffer).getUint32(FIRST_ID_AT), result.take());
-      // Before the true result, which takes a round trip.
+      // Arrives before the real result, which takes a round trip.
       void world.sleep(0).then(() => tellAll(world, response.finish()));
     };
     const watch = cache.watch({ prefix: 'k' });

@@ -1,6 +1,6 @@
 /**
- * Frames that no Quorate node sends, from somebody who got through the handshake on the port between nodes: whatever they say, no
- * node ends, none is harmed for good, and what the cluster acknowledged stays.
+ * An attacker who passed the peer port's handshake sends frames that no Quorate node would send. No node crashes or is
+ * permanently harmed, and no acknowledged write is lost.
  */
 import { expect, test } from 'vitest';
 import { must, Prng } from '../../../src/base/index.js';
@@ -37,7 +37,7 @@ function raftFrame(world: PlainWorld, from: number, group: number, message: Mess
   return writer.finish().slice();
 }
 
-test('E146 a vote in the last term there is: nobody believes it, and every node starts again', () => {
+test('E146 a vote request with the maximum term is ignored, and every node can restart', () => {
   const world = new PlainWorld(2, 3);
   const { cluster } = world;
   for (const machine of cluster.machines) {
@@ -46,7 +46,7 @@ test('E146 a vote in the last term there is: nobody believes it, and every node 
       for (const other of cluster.machines) {
         if (other === machine) continue;
         const from = replicaOn(world, other, group);
-        // On the order of a leader that hands over: such a request is looked at even where a leader is heard.
+        // Marked as a leadership transfer, so that it is processed even by nodes with a live leader.
         const vote = makeMessage('vote', {
           from,
           to,
@@ -83,17 +83,17 @@ test('E146 a node whose disk has such a term starts, and its replica is replaced
   expect(cluster.failure).toBe(null);
 });
 
-/** What is kept of strangers and of what they say, besides what the cluster itself needs. */
+/** Bounds the state kept for unknown peers and their messages, beyond what the cluster itself needs. */
 const REPLICAS_MAX = 3;
 
-test('E100 E146 whatever somebody sends on the port between nodes: no node ends, and all start again and serve', () => {
+test('E100 E146 arbitrary input on the peer port crashes no node, and all nodes restart and serve', () => {
   const seeds = seedsToPlay(20);
   for (let seed = 1; seed <= seeds; seed++) {
     const prng = new Prng(seed);
     const forger = new FrameForger(prng);
     const world = new PlainWorld(2, seed);
     const { cluster, loop, network } = world;
-    // Who speaks in the name of a node can have two nodes lead at once: that is not what is looked for here.
+    // An attacker who impersonates a node can cause two leaders at once, so this test doesn't check for that.
     loop.afterEvent = () => expect(cluster.failure).toBe(null);
     network.peerWorld.onSent = (channel, frame) => forger.noteSent(channel, frame);
     world.run(1000);

@@ -1,5 +1,5 @@
 /**
- * The process of a node that leads is killed: its system refuses connections from then on, and the others needn't wait for its silence
+ * When a leader's process is killed, its OS refuses connections, so the other nodes don't have to wait for a timeout
  * (docs/decisions/0022-ended-processes.md).
  */
 import { expect, test } from 'vitest';
@@ -8,10 +8,10 @@ import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 8;
 const KILLS = 9;
-/** The shortest election time-out: with silence alone nobody would even campaign before that. */
+/** The minimum election timeout. Missed heartbeats alone can't start an election any sooner. */
 const ELECTION_MS = 300;
 
-test('all that a killed process led is led by others before anybody could have missed its heartbeats', () => {
+test('the groups of a killed process get new leaders before a heartbeat timeout could expire', () => {
   const world = new PlainWorld(SHARDS, 61);
   const { cluster } = world;
   const groups = Array.from({ length: SHARDS + 1 }, (_, group) => group);
@@ -19,7 +19,7 @@ test('all that a killed process led is led by others before anybody could have m
     groups.every((group) => cluster.leaders(group).some((leader) => leader !== machine));
   const tookMs: number[] = [];
   for (let i = 0; i < KILLS; i++) {
-    world.run(6_000); // leaderships are where they belong, and some groups sleep
+    world.run(6_000); // leaders are balanced, and some groups are quiesced
     const [machine] = cluster.leaders(i % groups.length);
     if (machine === undefined) throw new Error('nobody leads');
     cluster.crash(machine, 'kill');

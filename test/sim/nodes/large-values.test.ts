@@ -1,4 +1,7 @@
-/** Large values on whole nodes: stored in pieces, sent from there to a replica that was away, and back after a power loss. */
+/**
+ * Large values on complete nodes are stored in pieces, sent to a replica that was down, and recovered after a power
+ * loss.
+ */
 import { expect, test } from 'vitest';
 
 import { LogDamage } from '../faults/log-damage.js';
@@ -8,7 +11,7 @@ const SHARD = 1;
 const PIECE_KEY_BYTES = 18;
 const VALUE = 'v'.repeat(3 * 1024 * 1024);
 
-test('E114 replicas agree on large values after one was away, and after all lost their power', () => {
+test('E114 replicas agree on large values after one was down, and after all lost power', () => {
   const world = new CountingWorld(1, 28);
   const { cluster } = world;
   world.settle(() => true);

@@ -1,10 +1,12 @@
-/** A whole failure domain dies, in simulated time: the meta group keeps its majority, since its voters were spread over the domains. */
+/**
+ * When a whole failure domain fails, the meta group keeps its majority, because its voters are spread across domains.
+ */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const ZONES = ['a', 'a', 'a', 'b', 'c'];
 
-test('E142 nodes get their zones later, and then the zone with most of the nodes dies: the cluster is coordinated on', () => {
+test('E142 the cluster keeps a coordinator when zones are assigned late and the largest zone then fails', () => {
   const world = new PlainWorld(2, 81, { nodes: ZONES.length });
   world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 5);
   for (const [i, machine] of world.cluster.machines.entries()) {

@@ -1,6 +1,6 @@
 /**
- * Messages between nodes whose link breaks, and whose leaders are killed. Subscribers hear each message at most once and in its
- * order. A near cache keeps no value for long that a writer has replaced, although its node can't hear the leader.
+ * Messages between nodes while links break and leaders are killed. Subscribers receive each message at most once and in
+ * order. A near cache soon drops an overwritten value, even if its node can't reach the leader.
  */
 import { expect, test } from 'vitest';
 import { NearCache, NumberSender, NumberSubscriber } from '../clients/message-clients.js';
@@ -11,7 +11,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 const SHARDS = 4;
 /** A silent break is noticed after this long. */
 const NOTICED_MS = 1_000;
-/** Then a node without a link to a leader has its clients forget everything once a second. */
+/** After that, a node with no link to a leader makes its clients flush their caches once a second. */
 const OLD_MS_MAX = NOTICED_MS + 1_500;
 
 function machineAt(world: PlainWorld, index: number): Machine {
@@ -93,7 +93,7 @@ test('a near cache is emptied within seconds when its node has lost most others'
   const world = new PlainWorld(SHARDS, 1049, { network: { idleMs: NOTICED_MS } });
   const writer = writeTo(world, KEYS);
   const cache = new NearCache(world, machineAt(world, 2), KEYS);
-  // A node that stands still is noticed by its silence, after two seconds.
+  // A paused node is detected after two seconds of silence.
   const check = new CacheCheck(world, writer, [cache], 2_000 + OLD_MS_MAX - NOTICED_MS);
   world.network.cut(2, 3);
   check.run(4_500);
@@ -103,7 +103,7 @@ test('a near cache is emptied within seconds when its node has lost most others'
   expect(cache.values.size).toBe(0);
 });
 
-test('subscribers hear each message at most once, in order, and all while the links are up', () => {
+test('subscribers receive each message at most once and in order, and miss none while the links are up', () => {
   const world = new PlainWorld(SHARDS, 8, { network: { idleMs: NOTICED_MS } });
   const subscribers = [0, 1, 2].map((i) => new NumberSubscriber(world, machineAt(world, i), 'numbers'));
   world.run(500);

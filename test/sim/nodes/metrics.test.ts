@@ -1,6 +1,6 @@
 /**
- * Metrics are exact: a simulated cluster does a known piece of work, one command after the other, and every counter has risen
- * by what was done, every histogram has counted each time, and nothing else has moved.
+ * Metrics are exact. A simulated cluster runs a known workload one command at a time. Every counter and histogram must
+ * reflect exactly that work, and no other metric may change.
  */
 import { expect, test } from 'vitest';
 
@@ -14,7 +14,7 @@ test('a known workload is counted exactly, and nothing else is', () => {
   const world = new CountingWorld(4, 11);
   world.settle(() => true);
   world.run(5000);
-  // What nodes do for the first commands only, such as opening sessions.
+  // Gets one-time work, such as opening sessions, out of the way.
   for (let i = 0; i < 50; i++) world.call('SET', `first${i}`, 'x');
   const before = world.figures();
   world.bytesIn = world.bytesOut = world.forwarded = 0;
@@ -27,7 +27,7 @@ test('a known workload is counted exactly, and nothing else is', () => {
   const forwardedReads = world.forwarded - forwardedWrites;
   world.call('DEL', 'k0');
   world.call('DEL', 'k0');
-  world.call('INCR', 'k1'); // is no number
+  world.call('INCR', 'k1'); // isn't a number
 
   const writes = 30 + 2 + 1;
   const reads = 20 + 7 + 1;
@@ -69,7 +69,7 @@ test('a known workload is counted exactly, and nothing else is', () => {
   });
 });
 
-test('items whose time is over, checkpoints and a leadership that is handed over are counted exactly', () => {
+test('expired items, checkpoints and a leadership transfer are counted exactly', () => {
   const world = new CountingWorld(1, 14);
   world.settle(() => true);
   const [first] = world.cluster.machines;
@@ -124,7 +124,7 @@ test('one move of a replica is counted once, and both ends agree on its bytes', 
   expect(risen['snapshot_stream_bytes_total{in}']).toBe(risen['snapshot_stream_bytes_total{out}']);
 });
 
-test('every metric of a node is in the catalogue as what it is', () => {
+test('every node metric is in the catalog with the correct type', () => {
   const catalogue = new Map(metricsCatalog(process.cwd()).map((metric) => [metric.name, metric]));
   const families = new CountingWorld(1, 13).families();
   expect(families.length).toBeGreaterThan(50);

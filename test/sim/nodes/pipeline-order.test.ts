@@ -1,7 +1,7 @@
 /**
- * Pipelines over many shards on three nodes, while a node is killed and comes back: KEYS, SCAN, RANDOMKEY and DBSIZE show what was
- * sent before them in the same pipeline, and nothing that was sent behind. Each client has a database of its own, so a model
- * knows every reply.
+ * Pipelines across many shards on three nodes, while a node is killed and restarted. KEYS, SCAN, RANDOMKEY and DBSIZE
+ * reflect the earlier commands in their pipeline and none of the later ones. Each client has its own database, so a
+ * model can predict every reply.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -9,14 +9,14 @@ import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-repl
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-/** More than KEYS asks at a time. */
+/** More shards than KEYS queries at a time. */
 const SHARDS = 12;
 const KEYS = Array.from({ length: 10 }, (_, i) => `key${i}`);
 const ROUNDS = 30;
 const ROUND_MS_MAX = 20_000;
 const COMMANDS_MAX = 12;
 
-/** A client that sends a pipeline at once, and compares the replies with what its own commands must lead to. */
+/** A client that sends a whole pipeline at once, and compares the replies with the expected ones. */
 class PipelineClient {
   /** Replies that were compared. */
   compared = 0;

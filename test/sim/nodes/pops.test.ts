@@ -10,7 +10,7 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARD = 1;
-/** A link that breaks silently is given up after this long, which leaves its commands time before their deadlines. */
+/** A silently broken link is closed after this long, which leaves time to retry its commands before their deadlines. */
 const NOTICED_MS = 1000;
 const LARGE = 'x'.repeat(100_000);
 
@@ -94,7 +94,7 @@ test.each(['own node', 'other node'])(
 );
 
 test.each([false, true])(
-  'E204 the client closes while its pops are under way and the leader dies (redeliver: %s)',
+  'E204 the client disconnects while its pops are in flight and the leader dies (redeliver: %s)',
   (redelivers) => {
     const { world, leader, follower } = setUp(3, ['a', 'b', 'c', 'd'], redelivers);
     const client = connect(world, follower);
@@ -166,7 +166,7 @@ test('E205 nothing is redelivered while a live node waits for a slow client, or 
   expect(askRedis(world, follower, ['LLEN', 'q'])).toBe('2');
 });
 
-test('E206 more is popped at once than the room holds: the pops wait, and the idle node releases the room', () => {
+test('E206 pops that exceed the capacity wait, and the idle node releases its capacity', () => {
   const { world, leader, follower } = setUp(8, []);
   const count = 5;
   const bytes = 6_000_000;

@@ -1,6 +1,6 @@
 /**
- * Whole nodes with many groups and nothing to do: they fall silent, and when a node dies, comes back or restarts faster
- * than anybody would miss it, every group is led within 5 s and quiet soon after.
+ * Idle nodes with many groups quiesce. When a node dies, returns, or restarts before its failure is detected, every
+ * group has a leader within 5 s and quiesces again soon after.
  */
 import { expect, test } from 'vitest';
 import { whatIsAwake, whatIsMissing } from '../checks/converge.js';
@@ -9,9 +9,9 @@ import { PlainWorld } from '../worlds/plain-world.js';
 const GROUPS = 64;
 const LED_MS_MAX = 5_000;
 const QUIET_MS_MAX = 30_000;
-/** Longer than it takes until a new leadership may be handed over, and a round over all groups. */
+/** Longer than the delay before a new leader may transfer leadership, plus one pass over all groups. */
 const BALANCED_MS = 12_000;
-/** How leaders confirm reads: with leases their rounds of heartbeats go on until the group sleeps. */
+/** How leaders confirm reads. With leases, heartbeat rounds continue until the group quiesces. */
 const READS = ['quorum', 'lease'] as const;
 
 class QuietWorld extends PlainWorld {
@@ -20,7 +20,7 @@ class QuietWorld extends PlainWorld {
     this.untilQuiet();
   }
 
-  /** Every group has a leader on a machine that is up, and no follower there holds on to an older one. */
+  /** Runs until every group has a leader on a running machine, and no running follower tracks an older leader. */
   untilLed(): number {
     return this.until('led', LED_MS_MAX, () => {
       const up = this.cluster.machines.filter((machine) => machine.life !== null);
@@ -37,7 +37,9 @@ class QuietWorld extends PlainWorld {
     });
   }
 
-  /** All asleep, and leaderships are where placement wants them: nobody was elected for a while. */
+  /**
+   * Runs until all groups are quiesced, leaders are on their preferred nodes, and there has been no recent election.
+   */
   untilQuiet(): void {
     let elections = -1;
     let sinceMs = 0;
@@ -48,7 +50,7 @@ class QuietWorld extends PlainWorld {
     });
   }
 
-  /** How many events ten quiet seconds take. Nothing else may happen in them. */
+  /** Counts the events in ten idle seconds, during which nothing else may happen. */
   quietEvents(): number {
     const elections = this.checkers.elections;
     const before = this.loop.eventsRun;
@@ -60,11 +62,11 @@ class QuietWorld extends PlainWorld {
 }
 
 test.each(READS)(
-  'E85 quiet groups cost no event, and after a power cut of all nodes every group is led within 5 s (reads: %s)',
+  'E85 quiesced groups cause no events, and all have a leader within 5 s after a full power loss (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 85, reads);
     const events = world.quietEvents();
-    // Ticks, heartbeats of nodes, gossip's and housekeeping's timers: as many with a handful of groups.
+    // The number of ticks, node heartbeats, and gossip and housekeeping timers doesn't depend on the number of groups.
     expect(Math.abs(events - new QuietWorld(4, 85, reads).quietEvents())).toBeLessThan(events / 20);
     const { cluster } = world;
     for (const machine of cluster.machines) cluster.crash(machine, 'power');
@@ -77,7 +79,7 @@ test.each(READS)(
 );
 
 test.each(READS)(
-  'E111 a leader’s node restarts within one heartbeat: all its groups are led within 5 s, and quiet again (reads: %s)',
+  'E111 if a leader’s node restarts within one heartbeat, its groups have leaders within 5 s and quiesce again (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 111, reads);
     const { cluster, loop } = world;
@@ -96,7 +98,7 @@ test.each(READS)(
 );
 
 test.each(READS)(
-  'E111 a dead follower’s node: all groups are led within 5 s and sleep without it; when it is back it has everything (reads: %s)',
+  'E111 if a follower’s node dies, all groups have leaders within 5 s and quiesce, and it catches up on return (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 1111, reads);
     const { cluster } = world;

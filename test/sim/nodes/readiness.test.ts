@@ -1,15 +1,15 @@
 /**
- * Whether nodes say that they are ready follows what their clients feel (docs/decisions/0031-ready-to-serve.md), in simulated time:
- * through lost majorities, elections, restarts, moves and broken connections.
+ * A node's readiness matches what its clients experience (docs/decisions/0031-ready-to-serve.md) through lost
+ * majorities, elections, restarts, moves and broken connections.
  */
 import { expect, test } from 'vitest';
 import type { NodeStatus } from '../../../src/node/api.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-/** Until groups without work are at rest. */
+/** Time for idle groups to quiesce. */
 const REST_MS = 20_000;
-/** Ten election time-outs, and until a node is held for dead. */
+/** Ten election timeouts, plus the time to declare a node dead. */
 const NOTICED_MS_MAX = 8_000;
 const LOOK_MS = 50;
 
@@ -27,7 +27,7 @@ class WatchedWorld extends PlainWorld {
     });
   }
 
-  /** All that are up stay ready, and miss no shard, whatever happens meanwhile. */
+  /** Checks that all running nodes stay ready and report no unavailable shard for `ms`. */
   stayReady(ms: number, except: Machine | null = null): void {
     const endMs = this.loop.now() + ms;
     while (this.loop.now() < endMs) {
@@ -52,7 +52,7 @@ class WatchedWorld extends PlainWorld {
   }
 }
 
-test('E164 a node that is left alone by most others is not ready within seconds, also if its shards were at rest, and is ready when they are back', () => {
+test('E164 a node that loses most of its peers is unready within seconds, even with quiesced shards, and is ready when they return', () => {
   for (const [seed, kind] of [
     [1, 'kill'],
     [2, 'power'],
@@ -67,7 +67,7 @@ test('E164 a node that is left alone by most others is not ready within seconds,
     expect(world.status(last).unserved).toEqual([0, 1, 2, 3, 4]);
     expect(cluster.leaders(1)).toEqual([]);
     world.run(60_000);
-    // Neither does it get ready by being started again.
+    // Restarting doesn't make it ready either.
     cluster.crash(last, kind);
     cluster.start(last);
     for (let i = 0; i < 300; i++) {
@@ -91,7 +91,7 @@ test('E164 a node that is cut off from the others is not ready within seconds, a
   world.untilReady(true, alone);
 });
 
-test('E165 one lost shard of many takes no node out of service: all name it, those without a replica of it, too', () => {
+test('E165 losing one of many shards takes no node out of service, and all nodes report it, even those without a replica', () => {
   const world = new WatchedWorld(8, 4, { nodes: 7 });
   const { cluster } = world;
   world.run(REST_MS);
@@ -148,7 +148,7 @@ test('E166 nodes stay ready through elections, restarts, moves and a broken conn
   world.stayReady(20_000);
 });
 
-test('a node whose disk stands still is dead after two minutes', () => {
+test('a node with a stalled disk is dead after two minutes', () => {
   const world = new WatchedWorld(1, 9);
   world.run(REST_MS);
   const stalled = world.cluster.machines.find((machine) => machine !== world.leaderOf(0)) as Machine;

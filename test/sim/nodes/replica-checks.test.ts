@@ -1,4 +1,4 @@
-/** Replicas check each other without being asked: a bit that flips in a table is found, and its replica is rebuilt. */
+/** Replicas check each other automatically. A bit flip in a table is detected, and the replica is rebuilt. */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import type { Kv } from '../../../src/kv/index.js';
@@ -57,7 +57,7 @@ function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
   }
 }
 
-test('an idle shard is checked again and again, and stays asleep', () => {
+test('an idle shard is checked repeatedly and stays quiesced', () => {
   const world = filled(1);
   const leader = world.leaderOf(SHARD);
   const before = replicaOn(world, leader);
@@ -73,7 +73,7 @@ test('an idle shard is checked again and again, and stays asleep', () => {
   expect(fenced(world)).toEqual([0, 0, 0]);
 });
 
-test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', () => {
+test('after a bit flip on a follower of a quiesced shard, the follower is fenced and rebuilt', () => {
   const world = filled(2);
   const [follower] = followersOf(world);
   flipValueBit(tableOf(follower), 'item-17');
@@ -81,7 +81,7 @@ test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', 
   expect(follower.log.tail().join('\n')).toContain('its data in memory is corrupt');
 });
 
-test('a bit flips at the leader while clients write: it gives way, and no write is lost', () => {
+test('after a bit flip on the leader while clients write, the leader steps down and no write is lost', () => {
   const world = filled(3);
   world.write();
   world.run(500);
@@ -102,7 +102,7 @@ test('bits flip at the leader and a follower: they are rebuilt one after the oth
   expectRebuilt(world, odd);
 });
 
-test('a replica that applies an entry otherwise is found by comparison alone', () => {
+test('a replica that applies an entry differently is detected by comparison alone', () => {
   const world = filled(5);
   world.set('verify.rehashMs', 'off');
   // The simulator's own check of the hashes would end the run first.
@@ -122,7 +122,7 @@ test('a replica that applies an entry otherwise is found by comparison alone', (
   expect(follower.log.tail().join('\n')).toContain('differs from the other replicas');
 });
 
-test('while a node is down the odd replica is only reported, and the shard goes on', () => {
+test('while a node is down, a divergent replica is only reported and the shard keeps serving', () => {
   const world = filled(6);
   const [odd, down] = followersOf(world);
   const leader = world.leaderOf(SHARD);
@@ -136,7 +136,7 @@ test('while a node is down the odd replica is only reported, and the shard goes 
   expectRebuilt(world, [odd]);
 });
 
-test('an order to fence is refused unless it is of the present term and configuration', () => {
+test('a fence order is rejected unless it has the current term and configuration', () => {
   const world = filled(7);
   const [follower] = followersOf(world);
   const { replica, term, configuration } = must(replicaOn(world, follower), 'replica');

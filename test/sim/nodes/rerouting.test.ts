@@ -294,7 +294,7 @@ test.each(['merge', 'split'] as const)(
   },
 );
 
-test('WATCH outlasts a placement, and subscribers of a shard channel a merge', async () => {
+test('WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
   const world = new HandOverWorld(6);
   world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
   const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [

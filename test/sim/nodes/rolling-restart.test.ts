@@ -1,6 +1,6 @@
 /**
- * Nodes that are stopped in order, in simulated time, while clients write (decision 0019): who is connected to another
- * node notices nothing; who is connected to the one that stops finds its connection closed, and nothing undecided.
+ * Nodes shut down gracefully while clients write (decision 0019). Clients of other nodes are unaffected. Clients of the
+ * stopping node are disconnected, with no write left in doubt.
  */
 import { expect, test } from 'vitest';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
@@ -10,11 +10,11 @@ import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 4;
 const STOP_MS_MAX = 30_000;
-/** Above all that was seen by a factor of ten, below an election. */
+/** Ten times the longest observed pause, but shorter than an election. */
 const PAUSE_MS_MAX = 200;
 const WRITERS = 3;
 
-/** Gives how long it took, in simulated milliseconds. */
+/** Returns how long the shutdown took, in simulated milliseconds. */
 function stop(world: PlainWorld, machines: readonly Machine[]): number {
   let running = machines.length;
   for (const machine of machines) {
@@ -33,7 +33,7 @@ function counted(answers: readonly number[]): void {
   expect(answers.length).toBeGreaterThan(20);
 }
 
-test('a rolling restart costs clients no error, no doubt and no long pause', () => {
+test('a rolling restart causes no client errors, unknown outcomes or long pauses', () => {
   const world = new PlainWorld(SHARDS, 21);
   const { machines } = world.cluster;
   const endpoints = machines.map(({ settings }) => settings.grpc);
@@ -62,7 +62,7 @@ test('a rolling restart costs clients no error, no doubt and no long pause', () 
     for (const [j, writer] of here.entries()) {
       expect(writer.errors).toEqual(['closed']);
       counted(writer.answers);
-      // What was on its way when the connection closed was not run.
+      // Commands in flight when the connection closed weren't executed.
       const after = new IncrementingWriter(world, addressOf(machines[(i + 1) % 3]), `here-${i}-${j}`);
       world.run(50);
       expect(after.answers[0]).toBe(writer.answers.length + 1);
@@ -78,7 +78,7 @@ test('a rolling restart costs clients no error, no doubt and no long pause', () 
   }
 });
 
-test('nodes that stop together wait for nobody', () => {
+test('nodes that stop together do not wait for each other', () => {
   const world = new PlainWorld(SHARDS, 22);
   const { machines } = world.cluster;
   const writers = machines.map((machine, i) => new IncrementingWriter(world, addressOf(machine), `key-${i}`));
@@ -90,7 +90,7 @@ test('nodes that stop together wait for nobody', () => {
     counted(answers);
     const after = new IncrementingWriter(world, addressOf(machines[0]), `key-${i}`);
     world.run(50);
-    // Of the last one its client may not have heard.
+    // The client may not have received the reply to its last write.
     expect([1, 2]).toContain((after.answers[0] ?? 0) - answers.length);
     after.stop();
   }

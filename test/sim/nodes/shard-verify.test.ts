@@ -1,6 +1,6 @@
 /**
- * `quorate shard verify` among whole nodes: replicas that hold the same are equal, while clients write and members
- * change; one that was made to differ, one whose memory rots and one that is gone are told from the others.
+ * `quorate shard verify` on complete nodes. Identical replicas are reported as equal, even during writes and membership
+ * changes. Divergent, corrupt and unreachable replicas are identified.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -27,7 +27,7 @@ type Verified = ControlMethods['verify']['response'];
 const SHARD = 1;
 const KEYS = 300;
 
-/** Hears everything and has no opinion: for states that are made to differ. */
+/** Ignores all events, for tests that make replicas diverge on purpose. */
 const INDIFFERENT: ReplicaObserver = {
   onRole: () => undefined,
   onAppend: () => undefined,
@@ -41,7 +41,7 @@ class VerifyWorld {
   readonly loop = new SimLoop();
   readonly cluster: SimCluster;
   private readonly network: SimNetwork;
-  /** The state machine of shard 1 on each machine, of its present life. */
+  /** The state machine of shard 1 in each machine's current process. */
   readonly kvs = new Map<string, Kv>();
   private readonly stream: ByteStream;
   private answers = 0;
@@ -132,7 +132,7 @@ class VerifyWorld {
     this.settle();
   }
 
-  /** Asks one machine's node, as the command line does. */
+  /** Sends the request to one machine's node, as the CLI does. */
   ask(machine: Machine, group = SHARD, timeoutMs = 20_000): Verified | ControlFailure {
     const { client } = this.network.control(this.loop.owner());
     let answer: Verified | ControlFailure | null = null;
@@ -173,7 +173,7 @@ function verdicts(world: VerifyWorld, answer: Verified): (Verdict | undefined)[]
   return world.cluster.machines.map((machine) => verdictOn(machine, answer)?.verdict);
 }
 
-test('replicas that hold the same are equal, whichever node is asked, while clients write', () => {
+test('identical replicas are reported as equal by every node, while clients write', () => {
   const world = new VerifyWorld(1, true);
   world.fill();
   const before = world.kv(0).lastVersion;
@@ -191,13 +191,13 @@ test('replicas that hold the same are equal, whichever node is asked, while clie
   expect(world.kv(0).lastVersion).toBe(before + 150);
 });
 
-test('a replica whose memory rots is told, and a restart heals it', () => {
+test('a replica with corrupt memory is reported, and a restart repairs it', () => {
   const world = new VerifyWorld(2, true);
   world.fill();
   flipValueBit(world.kv(1), 'key-17');
   const answer = world.verify(world.machine(0));
   expect(verdicts(world, answer)).toEqual(['equal', 'rotten', 'equal']);
-  // The state that is kept by sum shows nothing of it: the hashes are the same.
+  // The incrementally maintained hash doesn't reveal the corruption, so the hashes are equal.
   expect(new Set(answer.replicas.map(({ hash }) => hash)).size).toBe(1);
   world.cluster.crash(world.machine(1), 'kill');
   world.cluster.start(world.machine(1));
@@ -205,13 +205,13 @@ test('a replica whose memory rots is told, and a restart heals it', () => {
   expect(verdicts(world, world.verify(world.machine(1)))).toEqual(['equal', 'equal', 'equal']);
 });
 
-test('a replica with another state is told, and from which index on', () => {
+test('a divergent replica is reported, with the index at which it diverged', () => {
   const world = new VerifyWorld(3, false);
   world.fill();
   const kv = world.kv(2);
   const apply = kv.apply.bind(kv);
   let from = 0;
-  // Every replica applies the same entry; this one reads its last byte, of a value, otherwise.
+  // Every replica applies the same entry, but this one misreads the last byte, which belongs to a value.
   kv.apply = (index, term, data, results) => {
     const changed = data.slice();
     if (from === 0 && data.length > 40) {
@@ -230,7 +230,7 @@ test('a replica with another state is told, and from which index on', () => {
   expect(verdictOn(world.machine(2), answer)?.detail).toContain('differs from most other replicas');
 });
 
-test('a node that is down is unreachable, the others are verified all the same', () => {
+test('a node that is down is reported as unreachable, and the other replicas are still verified', () => {
   const world = new VerifyWorld(4, true);
   world.fill();
   world.cluster.crash(world.machine(2), 'kill');
@@ -240,7 +240,7 @@ test('a node that is down is unreachable, the others are verified all the same',
   expect(verdictOn(world.machine(2), answer)?.detail).not.toBe('');
 });
 
-test('a node without a replica passes the question on; without a majority, or such a shard, it is refused', () => {
+test('a node without a replica forwards the request, which is rejected for a shard that is unknown or has no majority', () => {
   const world = new VerifyWorld(5, true, 4);
   world.fill();
   const holders = new Set(world.verify(world.machine(0)).replicas.map(({ node }) => node));

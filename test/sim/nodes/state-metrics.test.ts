@@ -1,6 +1,6 @@
 /**
- * What a node tells of its tables and its logs agrees with what clients stored and asked for: every byte, every entry, every
- * change of leader; so does what it tells of checkpoints that it loads when it starts again.
+ * A node's table and log metrics exactly match what clients stored and requested: bytes, entries and leader changes.
+ * The same goes for the checkpoints that it loads on restart.
  */
 import { expect, test } from 'vitest';
 
@@ -9,7 +9,7 @@ import { CountingWorld } from '../worlds/counting-world.js';
 const SHARD = 1;
 const MIB = 1024 * 1024;
 
-test('bytes, entries, terms and hits are those of the clients’ commands', () => {
+test('bytes, entries, terms and hits match the clients’ commands', () => {
   const world = new CountingWorld(1, 21);
   world.settle(() => true);
   world.set('memory.max', '64MiB');

@@ -1,4 +1,4 @@
-/** Leaders are lost while clients send transactions: each one takes effect as a whole, once, or not at all. */
+/** Leaders fail while clients send transactions. Each transaction is applied atomically and at most once. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { History } from '../../../chaos/history/history-record.js';
@@ -8,7 +8,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 const CLIENTS = 4;
 const KILLS = 8;
 
-test('E180 EXEC after a lost leader: the clients see no half, lost or repeated transaction', () => {
+test('E180 after a leader failure, clients see no partial, lost or repeated EXEC', () => {
   const world = new PlainWorld(1, 17);
   const { loop, checkers, cluster, network } = world;
   const clientWorld = {

@@ -1,4 +1,6 @@
-/** The five types answer as a plain model does while leaders change and nodes restart (clients/collection-client.ts). */
+/**
+ * The five collection types match a simple model while leaders change and nodes restart (clients/collection-client.ts).
+ */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

@@ -1,7 +1,7 @@
 /**
- * Goal: whatever happens to the coordinator, to those that it orders about and to the links between them, plans end, no group
- * has two owners or too few, and nothing is lost. Method: the usual runs with all their checks, on clusters with nodes to
- * spare, where administrators never rest and every fault kind that hits coordinator, source or target is on.
+ * Whatever happens to the coordinator, the nodes that it directs and the links between them, plans finish, no group has
+ * two owners or too few, and nothing is lost. These are normal runs with all checks, on clusters with spare nodes, with
+ * constant admin requests and every fault that affects the coordinator, source or target.
  */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
@@ -24,7 +24,7 @@ const FAULTS: readonly FaultKind[] = [
   'membership',
 ];
 
-test('E77 E78 E82 coordinators are killed, cut off and contradicted while replicas move: plans end, and nothing is lost', () => {
+test('E77 E78 E82 plans finish without data loss while coordinators are killed, partitioned and contradicted', () => {
   let begun = 0;
   let changed = 0;
   for (const seed of SEEDS) {
@@ -47,7 +47,7 @@ test('E77 E78 E82 coordinators are killed, cut off and contradicted while replic
     begun += marks.get('plan_over') ?? 0;
     changed += marks.get('joint_left') ?? 0;
   }
-  // The runs were of the kind that this is about.
+  // Confirms that the runs exercised the behavior under test.
   expect(begun).toBeGreaterThan(SEEDS.length * 3);
   expect(changed).toBeGreaterThan(SEEDS.length * 3);
 });

@@ -1,6 +1,6 @@
 /**
- * Edge cases that only whole nodes show. Each plays seeds with the faults that bring the case about, and demands that
- * it came about: the checkers of every run (docs/internals/testing.md) say whether what must hold did.
+ * Edge cases that need complete nodes. Each test runs seeds with the faults that trigger its case, and asserts that the
+ * case occurred. The standard checkers (docs/internals/testing.md) verify the invariants.
  */
 import { expect, test } from 'vitest';
 import { DAMAGE_KINDS, type FaultKind } from '../faults/fault-plan.js';
@@ -31,7 +31,7 @@ type Sums = Record<(typeof OF_REPORT)[number] | 'sdkOk' | 'sdkRefused' | 'sdkUnk
   readonly marks: Map<Mark, number>;
 };
 
-/** Plays the seeds with these faults alone; the sums of what happened. */
+/** Runs the seeds with only these faults, and returns the summed counts. */
 function play(seeds: readonly number[], faults: readonly FaultKind[], swarm: Partial<Swarm> = {}): Sums {
   const sums: Sums = {
     unknown: 0,
@@ -71,10 +71,10 @@ test('E107 pipelines of a connection keep their order through leader changes, re
   expect(sums.sdkOk).toBeGreaterThan(500);
 });
 
-test('E69 E71 E117 INCR and SET NX take effect at most once, whichever link, leader or node is lost, and a refused one never', () => {
-  // With a gateway that sends a write again when its link broke, each of these seeds fails.
+test('E69 E71 E117 INCR and SET NX apply at most once, and never if rejected, whichever link, leader or node fails', () => {
+  // Each of these seeds fails if the gateway resends a write after its link breaks.
   const sums = play([69, 1117, 2069], ['isolate_leader', 'partition', 'bad_network']);
-  // Both kinds of answer that the history holds to their word were given.
+  // Both kinds of reply that the history checker verifies occurred.
   expect(sums.unknown).toBeGreaterThan(10);
   expect(sums.failed).toBeGreaterThan(10);
   expect(sums.sdkUnknown).toBeGreaterThan(10);
@@ -87,7 +87,7 @@ test('E51 E56 crashes between checkpoint and log: every command counts once, and
   expect(sums.checkpoints).toBeGreaterThan(10);
 });
 
-test('E35 disks that are slow or fail on one node leave a cluster that serves, and the node comes back', () => {
+test('E35 the cluster keeps serving when one node has a slow or failing disk, and the node recovers', () => {
   const sums = play([35, 1035], ['slow_disk', 'disk_error']);
   expect(sums.crashes).toBeGreaterThan(2);
   expect(sums.acknowledged).toBeGreaterThan(800);
@@ -100,49 +100,49 @@ test('E122 SCAN returns every key that stays, across leader changes and while th
   expect(sums.walksAcrossElections).toBeGreaterThan(5);
 });
 
-test('E21 E22 E113 processes that stand still and go on, with all that came meanwhile, take no wrong step', () => {
+test('E21 E22 E113 paused processes behave correctly when they resume with a backlog of messages', () => {
   const sums = play([22, 1022, 2022], ['pause']);
   expect(sums.crashes).toBe(0);
-  // Leaders slept long enough to be deposed, and woke up to find it out.
+  // Leaders were paused long enough to be deposed, and discovered it when they resumed.
   expect(sums.marks.get('leader_deposed') ?? 0).toBeGreaterThan(2);
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E20 leaderships handed over under load lose nothing, and the group goes on', () => {
+test('E20 leadership transfers under load lose nothing, and the group keeps serving', () => {
   const sums = play([20, 1020], ['transfer']);
   expect(sums.marks.get('leadership_transferred') ?? 0).toBeGreaterThan(5);
   expect(sums.crashes).toBe(0);
   expect(sums.acknowledged).toBeGreaterThan(800);
 });
 
-test('E58 E62 E103 a disk that loses or spoils what it had called safe: its replicas are suspect, the others serve', () => {
+test('E58 E62 E103 if a disk loses or corrupts synced data, its replicas become suspect and the others serve', () => {
   const sums = play([58, 62, 1062, 2062], [...DAMAGE_KINDS, 'crash']);
   expect(sums.marks.get('suspect_found') ?? 0).toBeGreaterThan(2);
   expect(sums.acknowledged).toBeGreaterThan(1500);
 });
 
-test('E63 E64 E65 full disks, failing writes and slow fsyncs end nodes, acknowledge nothing false, and are got over', () => {
+test('E63 E64 E65 full disks, failed writes and slow fsyncs stop nodes without false acknowledgments, and the cluster recovers', () => {
   const sums = play([63, 64, 65], ['disk_full', 'fsync_error', 'disk_error', 'slow_fsync']);
   expect(sums.marks.get('ended_for_full_disk') ?? 0).toBeGreaterThan(0);
   expect(sums.marks.get('ended_for_failed_write') ?? 0).toBeGreaterThan(0);
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E104 power cut under load, again and again: nobody is suspect', () => {
+test('E104 repeated power loss under load leaves no replica suspect', () => {
   const sums = play([104, 1104], ['crash_all', 'strike_acknowledgement']);
   expect(sums.crashes).toBeGreaterThan(15);
   expect(sums.marks.get('suspect_found') ?? 0).toBe(0);
 });
 
-test('E88 E106 a clock that jumps by seconds or years ends no key early: leaders heed the majority', () => {
-  // With offsets kept relative to the wall clock that jumps, seed 106 fails.
+test('E88 E106 a clock jump of seconds or years expires no key early, because leaders follow the majority', () => {
+  // Seed 106 fails if offsets are stored relative to the wall clock that jumps.
   const sums = play([106, 1106, 2106], ['clock_jump', 'clock', 'clock_drift', 'transfer']);
-  // Long enough, too, for leaderships to be given up for it.
+  // The jumps also lasted long enough for leaders to step down.
   expect(sums.marks.get('clock_off') ?? 0).toBeGreaterThan(0);
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E36 E39 members change under load, several at once too, while leaders are lost: one quorum, and every change ends', () => {
+test('E36 E39 concurrent membership changes under load and leader failures keep a single quorum, and all finish', () => {
   const sums = play(
     [36, 39, 1039, 2036],
     ['membership', 'membership', 'membership', 'isolate_leader', 'crash'],

@@ -1,7 +1,7 @@
 /**
- * A cluster under a budget of a few items, or of a few KiB, with crashes, partitions and moved leaders: evictions happen
- * all the time, replicas' hashes are equal at every index (checked after every event), and no client sees what only
- * lost writes could explain.
+ * A cluster with a budget of a few items or a few KiB, under crashes, partitions and leadership transfers. Evictions
+ * happen constantly. Replica hashes must be equal at every index (checked after every event), and no client may see
+ * evidence of a lost write.
  */
 import { expect, test } from 'vitest';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

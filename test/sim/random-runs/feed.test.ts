@@ -1,7 +1,7 @@
 /**
- * Goal: who follows a shard's change feed, at whichever replica, has its state and misses nothing, whatever becomes of
- * leaders, nodes, disks and links. Method: the readers that every run has (feed-readers.ts), under the faults that move
- * and replace replicas.
+ * A reader of a shard's change feed, on any replica, reconstructs the shard's state and misses nothing, despite leader,
+ * node, disk and link failures. Uses the standard readers (feed-readers.ts) with the faults that move and replace
+ * replicas.
  */
 import { expect, test } from 'vitest';
 import type { FaultKind } from '../faults/fault-plan.js';
@@ -12,10 +12,10 @@ import type { Swarm } from './swarm.js';
 const LEADERS: readonly FaultKind[] = ['isolate_leader', 'transfer', 'pause', 'strike_election'];
 const LIVES: readonly FaultKind[] = ['crash', 'crash_all', 'long_crash', 'rolling_restart', 'partition'];
 const MEMBERS: readonly FaultKind[] = ['membership', 'crash', 'transfer'];
-/** Snapshots all the time. */
+/** Forces frequent snapshots. */
 const SMALL_LOGS: Partial<Swarm> = { checkpointEntries: 16, checkpointBytes: 4096 };
 
-/** What happens, with which seed. */
+/** The scenarios and their seeds. */
 const RUNS: readonly (readonly [string, number, readonly FaultKind[], Partial<Swarm>])[] = [
   ['leaders change', 1401, LEADERS, { nodes: 3 }],
   ['nodes crash, and get snapshots', 1402, LIVES, { nodes: 3, ...SMALL_LOGS }],
@@ -23,7 +23,7 @@ const RUNS: readonly (readonly [string, number, readonly FaultKind[], Partial<Sw
   ['items are evicted', 1404, LIVES, { nodes: 3, memory: { bytesMax: 0, itemsMax: 4 } }],
 ];
 
-test('readers of a feed have the state, whether leaders, nodes or members change, or items are evicted', () => {
+test('feed readers reconstruct the state across leader, node and membership changes and evictions', () => {
   let resyncs = 0;
   for (const [what, seed, faults, swarm] of RUNS) {
     const report = runSimulation({
@@ -38,6 +38,6 @@ test('readers of a feed have the state, whether leaders, nodes or members change
     expect(report.feedMoves).toBeGreaterThan(20);
     resyncs += report.marks.get('feed_resync') ?? 0;
   }
-  // Too late in some, never in others: by the seed.
+  // Readers fall too far behind with some seeds, and never with others.
   expect(resyncs).toBeGreaterThan(0);
 });

@@ -1,6 +1,6 @@
 /**
- * The checkers' own test on the real node: each bug planted on purpose is caught within a bounded number of seeds,
- * while the same seed passes on the node as it is.
+ * Tests the checkers against the real node. Each planted bug must be caught within a bounded number of seeds, and the
+ * same seed must pass without the bug.
  */
 import { expect, test } from 'vitest';
 import { BREAK_FAULTS, BREAK_RULES, type BreakRule } from '../bugs/break-rules.js';
@@ -9,10 +9,10 @@ import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from '../bugs/k
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation, type RunOptions, type RunReport } from './run.js';
 
-/** With this much work a seed catches a stale read in one of five tries, the other bugs in one of two. */
+/** With this many steps, one seed in five catches a stale read, and one in two catches the other bugs. */
 const STEPS = 600;
 const SEEDS_MAX = 40;
-/** Caught by a checker or by an assertion of the node: not by being too slow, nor by not starting. */
+/** Only a checker or a node assertion counts as a catch. A timeout or a failed start doesn't. */
 const CAUGHT =
   /SafetyViolation|HistoryViolation|SdkViolation|TransactionViolation|CollectionViolation|InvariantError/;
 
@@ -30,7 +30,7 @@ function clientOptions(bug: ClientBug, broken: boolean): Omit<RunOptions, 'seed'
   return { createNode: nodeUnderTest(null), faults: CLIENT_BUG_FAULTS[bug], ...seam };
 }
 
-/** Plays seeds with the bug until one fails; that one must pass without it. */
+/** Runs seeds with the bug until one fails. That seed must pass without the bug. */
 function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 'steps'>): void {
   const run = (seed: number, broken: boolean): RunReport =>
     runSimulation({ seed, steps: STEPS, ...options(broken) });
@@ -40,7 +40,7 @@ function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 's
     const whole = run(seed, false);
     expect(whole.failure).toBe(null);
     expect(whole.traceHash).not.toBe(broken.traceHash);
-    // A client met the damage first, which ended the run before a checker could see it.
+    // A client hit the bug first, which ended the run before a checker could detect it.
     if (broken.failure.startsWith('UnexpectedReply')) continue;
     expect(broken.failure).toMatch(CAUGHT);
     return;

@@ -1,6 +1,6 @@
 /**
- * Goal: what clients and gateways send again under sessions applies once, across lost leaders, links and nodes. Method:
- * counters of single clients, whose sums tell (counting-engine.ts), in the usual runs with all their checks.
+ * Writes that clients and gateways retry in a session apply once, despite leader, link and node failures. These are
+ * normal runs with all checks, plus per-client counters whose totals reveal duplicates (counting-engine.ts).
  */
 import { expect, test } from 'vitest';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
@@ -22,7 +22,7 @@ function play(seed: number, sessions: boolean, totals: CountTotals): RunReport {
     steps: 800,
     createNode: nodeUnderTest(null),
     faults: FAULTS,
-    // A scanner would meet keys that it does not know, and a counter that is evicted begins anew.
+    // A scanner would find unknown keys, and an evicted counter would restart from zero.
     swarm: {
       nodes: 3,
       replicas: 3,
@@ -34,7 +34,7 @@ function play(seed: number, sessions: boolean, totals: CountTotals): RunReport {
   });
 }
 
-test('E69 E109 increments of clients with sessions count once across lost leaders, and fewer are of unknown outcome', () => {
+test('E69 E109 with sessions, increments apply once across leader failures, and fewer have an unknown outcome', () => {
   const withSessions = new CountTotals();
   const without = new CountTotals();
   for (const seed of [1069, 2069, 3069]) {

@@ -15,7 +15,7 @@ function run(seed: number, steps = 600): RunReport {
   return runSimulation({ seed, steps, createNode: nodeUnderTest(null) });
 }
 
-test('there are seeds to play', () => {
+test('the seed list is not empty', () => {
   expect(SEEDS.length).toBeGreaterThan(0);
   expect(SEEDS.every(Number.isSafeInteger)).toBe(true);
 });
@@ -28,7 +28,7 @@ for (const seed of SEEDS.slice(0, seedsToPlay(SEEDS.length))) {
   });
 }
 
-test('the same seed gives the same trace hash, another seed another', () => {
+test('the same seed gives the same trace hash, and a different seed gives a different one', () => {
   const first = run(11);
   expect(run(11).traceHash).toBe(first.traceHash);
   expect(run(12).traceHash).not.toBe(first.traceHash);

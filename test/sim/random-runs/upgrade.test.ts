@@ -1,7 +1,7 @@
 /**
- * Goal: a cluster of an older build is upgraded node by node, in any order and with faults, and the upgrade finished,
- * with nothing lost and replicas that agree at every index. Method: the usual runs with all their checks, of the clusters
- * of upgrade-cluster.ts.
+ * A cluster on an older build is upgraded node by node, in any order and under faults. The upgrade must finish with
+ * nothing lost and with replicas that agree at every index. These are normal runs with all checks, on the clusters from
+ * upgrade-cluster.ts.
  */
 import { expect, test } from 'vitest';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
@@ -25,7 +25,7 @@ test('E125 clusters go to the next version under faults, and nothing is lost', (
     }
     if (upgrade.finishes > 0) refusals += upgrade.refusals;
   }
-  // The runs were of the kind that this is about.
+  // Confirms that the runs exercised the behavior under test.
   expect(raised).toBeGreaterThan(5);
   expect(refusals).toBeGreaterThan(0);
   expect(totals.acknowledged).toBeGreaterThan(300);

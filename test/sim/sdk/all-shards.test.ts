@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { all, playing } from '../worlds/cache-world.js';
 
 test(
-  'a scan has the keys of all shards in the order of their bytes, over several pages and the loss of a leader',
+  'a scan returns the keys of all shards in byte order, across several pages and a leader failure',
   playing(
     async (cache, world) => {
       const keys = Array.from({ length: 12_000 }, (_, i) => `k:${i}`);
@@ -31,7 +31,7 @@ test(
 );
 
 test(
-  'a prefix is no pattern, and keys may be any bytes',
+  'a prefix is not treated as a pattern, and keys may contain any bytes',
   playing(async (cache) => {
     await cache.setMany(
       ['a*b', 'axb', '[a]\\', Uint8Array.of(0xff, 0), Uint8Array.of(0xff)].map((key) => [key, '']),

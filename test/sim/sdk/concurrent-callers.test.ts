@@ -1,11 +1,11 @@
-/** Callers in one process share reads and loads, and don't notice it. On real nodes in simulated time. */
+/** Callers in one process share reads and loads transparently. Runs on real nodes in simulated time. */
 import { describe, expect, test } from 'vitest';
 import { gate, playing } from '../worlds/cache-world.js';
 
 describe("a caller's changes to its value", () => {
   const CODEC = { name: 'view', encode: (bytes: Uint8Array) => bytes, decode: (bytes: Uint8Array) => bytes };
 
-  test.for([false, true])('reach nobody else, near cache %s', (near) =>
+  test.for([false, true])('are not visible to other callers, near cache %s', (near) =>
     playing(async (cache, world) => {
       const rows = cache.namespace<{ roles: Set<string> }>('rows', { near });
       const load = (): { roles: Set<string> } => ({ roles: new Set() });

@@ -5,7 +5,7 @@ import { all, gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 const PATIENT = { deadline: '60s' } as const;
 
-/** Runs `step` again and again in three processes, while each node in turn is killed and started again. */
+/** Runs `step` repeatedly in three processes, while each node in turn is killed and restarted. */
 async function whileNodesDie(
   world: CacheWorld,
   step: (client: CacheClient) => Promise<unknown>,
@@ -28,7 +28,7 @@ async function whileNodesDie(
 
 describe('a lock', () => {
   test(
-    'has one holder at a time and growing tokens, while nodes die',
+    'has one holder at a time and increasing tokens, while nodes die',
     playing(async (_, world) => {
       const tokens: number[] = [];
       let holders = 0;
@@ -79,7 +79,7 @@ describe('a lock', () => {
   );
 
   test.for([false, true])(
-    'tells a holder that is cut off before anybody else gets it, ttl cut by a rule: %s',
+    'notifies a partitioned holder before another client acquires it, TTL shortened by a rule: %s',
     (hasRule) =>
       playing(async (cache, world) => {
         if (hasRule) world.set('rule:lock*', 'ttl=2s');
@@ -96,11 +96,11 @@ describe('a lock', () => {
   );
 
   test(
-    'is not given to a caller that hears of it only when the next one holds it',
+    'is not granted to a caller whose reply arrives after the next holder has acquired it',
     playing(async (cache, world) => {
       const other = await world.connect();
       const owner = world.ownerOf(cache);
-      // The process stands still once its write is answered, and the read behind it is sent.
+      // The process pauses after it gets the reply to its write and sends the following read.
       const stop = cache.on('call', () => {
         stop();
         void world.sleep(0.5).then(() => world.loop.pause(owner));
@@ -156,7 +156,7 @@ describe('a lock', () => {
   );
 
   test(
-    'outlasts a clear of its namespace and of the cluster',
+    'survives a clear of its namespace and of the cluster',
     playing(async (cache) => {
       const work = async (): Promise<unknown> => {
         await cache.set('jobs:note', 'held by nobody', { ttl: '1h' });
@@ -300,7 +300,7 @@ describe('a counter', () => {
   );
 
   test(
-    'gets its time to live when it is made, and keeps it',
+    'gets its TTL when it is created, and keeps it',
     playing(async (cache, world) => {
       expect([await cache.ttl('n'), await cache.increment('n', 2, { ttl: '10s' })]).toEqual([undefined, 2]);
       await world.sleep(5000);
@@ -362,7 +362,7 @@ describe('an idempotent call', () => {
 
 describe('an update', () => {
   test(
-    'waits for those before it no longer than its deadline, and then writes nothing',
+    'waits for earlier updates only until its deadline, and then writes nothing',
     playing(async (cache, world) => {
       const outer = cache.update('k', () => cache.update('k', () => 'inner', { deadline: '1s' }));
       await expect(outer).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
@@ -372,7 +372,7 @@ describe('an update', () => {
   );
 
   test(
-    'loses no change of others, while nodes die',
+    'loses no concurrent change, while nodes die',
     playing(async (cache, world) => {
       let count = 0;
       await whileNodesDie(world, (client) =>
@@ -386,7 +386,7 @@ describe('an update', () => {
   );
 
   test(
-    'keeps the time to live, and can leave the value or store null',
+    'keeps the TTL, and can leave the value unchanged or store null',
     playing(async (cache) => {
       expect(await cache.update('k', () => 'a', { ttl: '1m' })).toBe('a');
       expect(await cache.update<string>('k', (text) => `${text}b`)).toBe('ab');
@@ -401,7 +401,7 @@ describe('a transaction', () => {
   const JSON_FORM = { as: 'json' } as const;
 
   test(
-    'is applied whole and once, and its function never sees half of another, while nodes die',
+    'is applied atomically and once, and its function never sees a partial transaction, while nodes die',
     playing(async (cache, world) => {
       await cache.setMany([
         ['{bank}:a', 0],

@@ -1,4 +1,4 @@
-/** Deadlines and signals hold for calls that wait or take several steps, on real nodes in simulated time. */
+/** Deadlines and signals apply to calls that wait or take several steps. Runs on real nodes in simulated time. */
 import { expect, test } from 'vitest';
 import type { CacheClient, CallOptions } from '../../../src/client/index.js';
 import { all, gate, playing, type CacheWorld } from '../worlds/cache-world.js';
@@ -46,7 +46,7 @@ test(
     const held = await cache.lock('held', { ttl: '3s' });
     const watch = cache.watch();
     pauseAll(world);
-    // The lock's renewal is under way by now.
+    // The lock's renewal is in flight by now.
     await world.sleep(1100);
     void Promise.allSettled([rows.set(1, 1), cache.update('n', () => 1)]);
     const calls: Calls = {

@@ -174,7 +174,7 @@ describe('calls', () => {
         const cleared = cache.clear({ locks: true });
         await Promise.all([before, cleared, cache.setMany(keys.map((key) => [key, '']))]);
         expect(await all(cache.scan())).toEqual(keys);
-        // A clear makes the copy begin again.
+        // A clear restarts the copy.
         await world.sleep(world.prng.below(60));
       });
     }, ONE_SHARD),
@@ -328,7 +328,7 @@ async function* httpPages(world: CacheWorld, count: number): AsyncGenerator<stri
   }
 }
 
-describe('E224 scans return every key, those of the SDK and KEYS once,', () => {
+describe('E224 scans return every key (exactly once for the SDK and KEYS)', () => {
   test(
     'wherever their cursors are when the keys move',
     playing(async (cache, world) => {

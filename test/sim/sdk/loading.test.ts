@@ -68,7 +68,7 @@ describe('a missing value', () => {
   );
 
   test(
-    'is not loaded under a lease that has ended before the loader could begin',
+    'is not loaded under a lease that expired before the loader could start',
     playing(async (cache, world) => {
       const [slow, other] = [await world.connect({ deadline: '60s' }), gate<string>()];
       const options = { tags: ['t'], loadTimeout: '3s' } as const;
@@ -104,7 +104,7 @@ describe('a missing value', () => {
 
 describe('a loader', () => {
   test(
-    'that throws fails all who wait for it, and the next call tries again at once',
+    'that throws fails all waiting callers, and the next call retries immediately',
     playing(async (cache, world) => {
       const rows = cache.namespace('rows');
       const calls = await Promise.allSettled([rows.getOrLoad(1, fail), rows.getOrLoad(1, never)]);
@@ -115,7 +115,7 @@ describe('a loader', () => {
   );
 
   test(
-    'that hangs is aborted at its time-out, and its late value is not stored',
+    'that hangs is aborted at its timeout, and its late value is not stored',
     playing(async (cache, world) => {
       const rows = cache.namespace<string>('rows', { loadTimeout: '1s' });
       let signal: AbortSignal | undefined;
@@ -132,7 +132,7 @@ describe('a loader', () => {
   );
 
   test(
-    'that finds nothing is asked again, unless that is to be remembered',
+    'that finds nothing is called again, unless misses are cached',
     playing(async (cache, world) => {
       const rows = cache.namespace<string | null>('rows', { ttl: '1h' });
       expect(await rows.getOrLoad(1, () => undefined)).toBeUndefined();
@@ -145,7 +145,7 @@ describe('a loader', () => {
   );
 
   test(
-    'goes on for the others when the caller that began it is aborted',
+    'continues for other callers when the caller that started it is aborted',
     playing(async (cache, world) => {
       const [controller, slow] = [new AbortController(), gate<string>()];
       const aborted = cache.getOrLoad('k', () => slow.promise, { signal: controller.signal });
@@ -159,7 +159,7 @@ describe('a loader', () => {
   );
 
   test(
-    'that fails again and again is left alone for a while',
+    'that fails repeatedly is not called for a while',
     playing(async (cache, world) => {
       const rows = cache.namespace('rows', { loaderBreaker: { failures: 2, pause: '5s' } });
       for (const key of [1, 2]) await expect(rows.getOrLoad(key, fail)).rejects.toThrow('down');
@@ -177,7 +177,7 @@ describe('a loader', () => {
   );
 });
 
-describe('an old value', () => {
+describe('a stale value', () => {
   test(
     'is returned at once while one process loads the new one',
     playing(async (cache, world) => {
@@ -204,7 +204,7 @@ describe('an old value', () => {
   );
 
   test(
-    'is not brought back by its refresh after a delete, and goes when the loader finds nothing',
+    'is not restored by a refresh after a delete, and is removed when the loader finds nothing',
     playing(async (cache, world) => {
       const rows = cache.namespace('rows', { ttl: '1s', staleWhileRevalidate: '1m' });
       await Promise.all([rows.set(1, 'old'), rows.set(2, 'old')]);
@@ -219,7 +219,7 @@ describe('an old value', () => {
   );
 
   test(
-    'stands in for a loader that fails, for as long as was said',
+    'is served for the configured time when the loader fails',
     playing(async (cache, world) => {
       const rows = cache.namespace('rows', { ttl: '1s', staleIfError: '5s' });
       await rows.set(1, 'old');
@@ -231,7 +231,7 @@ describe('an old value', () => {
     }),
   );
 
-  test.for([false, true])('is refreshed before it ends while it is in use, near cache %s', (near) =>
+  test.for([false, true])('is refreshed before it expires while it is in use, near cache %s', (near) =>
     playing(async (cache, world) => {
       const rows = cache.namespace('rows', { ttl: '2s', refreshAhead: '1s', near });
       for (let i = 0; i < 50; i++) {
@@ -255,7 +255,7 @@ describe('an old value', () => {
       await world.sleep(2000);
       expect([await rows.get(1), await rows.getOrLoad(1, fail)]).toEqual([undefined, 'value']);
 
-      // The value is stored by the first call, so a failure of those that mend its stale time is none of the set.
+      // The first call stores the value, so the set succeeds even if the later calls that adjust its stale time fail.
       const controller = new AbortController();
       cache.on('call', () => controller.abort());
       await rows.set(2, 'value', { signal: controller.signal });
@@ -333,7 +333,7 @@ describe('wrap', () => {
   );
 
   test(
-    'a process that only reads hears of the writes of another',
+    'a read-only process is notified of writes by another process',
     playing(async (cache, world) => {
       const [store, filter] = [new Users(), { from: 1, to: 9 }];
       const reader = (await world.connect()).wrap(store, { listUsers: {} });
@@ -345,7 +345,7 @@ describe('wrap', () => {
   );
 
   test(
-    'refuses what would give wrong results',
+    'rejects usage that would give wrong results',
     playing(async (cache) => {
       const wrapped = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
       expect(() => cache.wrap(new Users(), { getUser: {} })).toThrow("another object's getUser()");

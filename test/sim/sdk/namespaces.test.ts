@@ -30,7 +30,7 @@ describe('values', () => {
     ['bytes', [BYTES, new Uint8Array(0)], ['text', {}]],
   ];
 
-  test.for(CASES)('of the codec %s come back as they were, or are refused', ([codec, kept, refused]) =>
+  test.for(CASES)('of the codec %s round-trip unchanged, or are rejected', ([codec, kept, refused]) =>
     playing(async (cache) => {
       const values = cache.namespace('values', { codec });
       for (const value of kept) {
@@ -64,7 +64,7 @@ describe('values', () => {
   );
 
   test(
-    'of an old format, of an old shape or of nobody count as missing, are told of, and are replaced',
+    'with an old format, an old shape or an unknown encoding count as missing, and are reported and replaced',
     playing(async (cache, world) => {
       const codec = {
         name: 'v1',
@@ -97,7 +97,7 @@ describe('values', () => {
 
 describe('a namespace', () => {
   test(
-    'has its own keys, times to live and counts',
+    'has its own keys, TTLs and counters',
     playing(async (cache) => {
       const rows = cache.namespace('rows', { ttl: '100s', jitter: 0.5 });
       await cache.set('rowsy', '1');
@@ -135,7 +135,7 @@ describe('a namespace', () => {
   );
 
   test(
-    'refuses wrong options by their names',
+    'rejects invalid options and names them',
     playing(async (cache) => {
       const wrong = {
         ttl: '5 min',
@@ -221,7 +221,7 @@ describe('a tag', () => {
   );
 
   test(
-    'needs only the rights to its own prefix, also in a near cache',
+    'needs permissions only for its own prefix, even with a near cache',
     playing(async (_, world) => {
       const rights = ['~auth:*', '~quorate:tag:auth:*', '~quorate:lease:auth:*'];
       expect(world.ask(['ACL', 'SETUSER', 'default', 'resetkeys', ...rights])[0]).toContain('OK');
@@ -259,7 +259,7 @@ describe('a tag', () => {
   );
 
   test(
-    'lives as long as its values, and not for ever',
+    'lives as long as its values, not forever',
     playing(
       async (cache, world) => {
         const rows = cache.namespace('rows', { tags: ['t'] });

@@ -8,7 +8,7 @@ import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 describe('a near cache', () => {
   test(
-    'answers without the cluster for as long as nothing changes, and hears of changes long before its bound',
+    'serves reads locally while nothing changes, and is notified of changes long before its bound',
     playing(async (cache, world) => {
       const other = await world.connect();
       const [rows, otherRows] = [
@@ -37,7 +37,7 @@ describe('a near cache', () => {
   );
 
   test(
-    'shows the writes of its own process at once, ends values with their ttl, and lets a read ask for more',
+    'reflects local writes immediately, expires values by TTL, and lets a read request a stricter bound',
     playing(async (cache, world) => {
       const rows = cache.namespace<{ n: number[] }>('rows', { near: true, ttl: '3s' });
       for (let n = 0; n < 3; n++) {
@@ -81,7 +81,7 @@ describe('a near cache', () => {
   );
 
   test(
-    'stays within its bytes, and keeps what is in use',
+    'stays within its size limit, and keeps entries that are in use',
     playing(async (cache) => {
       const rows = cache.namespace('rows', { near: { bytesMax: '20kb' } });
       await rows.set('large', 'x'.repeat(30_000));
@@ -104,8 +104,8 @@ const MAX_STALE_MS = 300;
 const KEYS = 6;
 
 /**
- * One process counts keys up: by a set, or in a database whose cached value it deletes or invalidates. Two others read. Returns how
- * many reads gave a count that had been replaced for longer than the bound when they were called.
+ * One process increments keys, either with a set or in a database whose cached value it then deletes or invalidates.
+ * Two other processes read. Returns how many reads got a count that was staler than the bound when the read started.
  */
 async function readUnderFaults(
   seed: number,
@@ -194,7 +194,7 @@ describe('while nodes and clients are killed, cut off and paused', () => {
     },
   );
 
-  test('a near cache that is not told of a change is found out', async () => {
+  test('the check detects a near cache that misses a change', async () => {
     const lost = String(encodeUtf8('rows:0'));
     const { tooOld } = await readUnderFaults(1, ({ network, loop }) => {
       const transport = network.cacheTransport(loop.owner());

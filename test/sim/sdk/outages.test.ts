@@ -1,11 +1,11 @@
-/** What a client does while its cluster is away, on real nodes in simulated time. */
+/** Client behavior while the cluster is unavailable, on real nodes in simulated time. */
 import { expect, test } from 'vitest';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 test.for([0, 1])(
-  'with %i of three nodes only the first call waits for its deadline, and all work again by themselves',
+  'with %i of three nodes, only the first call waits for its deadline, and calls recover automatically',
   (left) =>
     playing(async (_, world) => {
       const lines: string[] = [];
@@ -77,7 +77,7 @@ test(
 );
 
 test(
-  'a namespace throws, misses or answers with old copies, as it was told to',
+  'a namespace throws, misses or returns stale copies, as configured',
   playing(async (cache, world) => {
     const rows = cache.namespace('rows', { near: true, tags: ['t'] });
     await Promise.all([rows.set('near', 1), rows.set('far', 2)]);
@@ -132,7 +132,7 @@ test.for(['miss', 'stale'] as const)(
     })(),
 );
 
-test('a lazy client is there before its cluster, and its calls wait for it', async () => {
+test('a lazy client can be created before its cluster, and its calls wait for the cluster', async () => {
   const world = new CacheWorld();
   await world.play(async () => {
     const killed = world.killAllBut(0);
@@ -155,7 +155,7 @@ test('a lazy client is there before its cluster, and its calls wait for it', asy
 });
 
 test(
-  'without the cluster, too, a caller does not get the value of a loader that began before its call',
+  'even during an outage, a caller does not get the value of a loader that started before its call',
   playing(async (cache, world) => {
     const rows = cache.namespace('rows', { onUnavailable: 'miss' });
     world.killAllBut(0);
@@ -167,7 +167,7 @@ test(
 );
 
 test(
-  'a logger that throws disturbs no call',
+  'a logger that throws does not affect calls',
   playing(async (_, world) => {
     const log = (): never => expect.unreachable('the disk of the log is full');
     const cache = await world.connect({ logger: { info: () => undefined, warn: log } });

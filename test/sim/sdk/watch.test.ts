@@ -27,7 +27,7 @@ async function started(cache: CacheClient, options: { prefix?: string; key?: str
 }
 
 test(
-  'tells each change of its keys with its reason and version, and nothing of other keys',
+  'reports each change to its keys with the reason and version, and ignores other keys',
   playing(async (cache, world) => {
     await cache.set('a:before', '0');
     const { read } = await started(cache, { prefix: 'a:', key: 'b' });
@@ -51,7 +51,7 @@ test(
 );
 
 test(
-  'tells of evictions, and nothing of other databases until one takes the place of the first',
+  'reports evictions, and ignores other databases until one is swapped with the first',
   playing(
     async (cache, world) => {
       const { read } = await started(cache, {});
@@ -83,7 +83,7 @@ test(
 );
 
 test(
-  'brings values that are still there, in the form that was asked for',
+  'includes values that still exist, in the requested format',
   playing(async (cache) => {
     await cache.set('k', { n: 1 });
     await cache.set('k', { n: 2 });
@@ -99,7 +99,7 @@ test(
 );
 
 test(
-  'goes on behind any event, in another process',
+  'resumes after any event, in another process',
   playing(async (cache, world) => {
     const { read } = await started(cache, { prefix: 'k' });
     await cache.setMany(Array.from({ length: 200 }, (_, i) => [`k${i}`, '1']));
@@ -115,7 +115,7 @@ test(
 );
 
 test(
-  'says resync when its position is too old or of another cluster, and goes on from there',
+  'emits resync when its position is too old or from another cluster, and then continues',
   playing(
     async (cache) => {
       const { watch } = await started(cache, { key: 'k' });
@@ -149,7 +149,7 @@ test(
 );
 
 test(
-  'a slow reader holds a bounded part of the events, and gets the others later',
+  'a slow reader buffers a bounded number of events, and gets the rest later',
   playing(
     async (cache, world) => {
       const watch = cache.watch({ as: 'bytes' });
@@ -187,7 +187,7 @@ test(
 );
 
 test(
-  'says resync when a shard is recovered without its last changes',
+  'emits resync when a shard is recovered without its latest changes',
   playing(
     async (cache, world) => {
       const { read } = await started(cache, {});
@@ -249,7 +249,7 @@ test.for(Array.from({ length: seedsToPlay(2) }, (_, i) => i + 1))(
 );
 
 test(
-  'ends with its signal, its loop and its client, and leaves nothing at the nodes',
+  'ends with its signal, its loop or its client, and leaves no state on the nodes',
   playing(async (cache, world) => {
     const open = (): number =>
       world.cluster.machines.reduce((sum, { life }) => {
@@ -284,7 +284,7 @@ test(
 );
 
 test(
-  'wrong options are refused at once, and a cluster that is away makes ready() fail',
+  'invalid options are rejected immediately, and ready() fails if the cluster is unavailable',
   playing(async (cache, world) => {
     for (const options of [
       { from: 'yesterday' },
@@ -305,7 +305,7 @@ test(
 test.for([
   ['UNAVAILABLE UNAVAILABLE UNAVAILABLE UNAUTHENTICATED', 'ready'],
   ['PERMISSION_DENIED UNAVAILABLE '.repeat(4).trim(), 'PERMISSION_DENIED'],
-] as const)('is ended by many refusals, and not by one: %s', ([failures, outcome]) =>
+] as const)('is ended by repeated rejections, but not by a single one: %s', ([failures, outcome]) =>
   playing(async (_, world) => {
     const codes = failures.split(' ') as ErrorReason[];
     const transport = world.network.cacheTransport(world.loop.owner());
