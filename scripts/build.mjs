@@ -94,7 +94,7 @@ function joinCommandLine(entry, folder) {
     target: 'node20',
     external: [...APART, SERVER],
     banner: { js: REQUIRE },
-    legalComments: 'none', // whole licences stand beside
+    legalComments: 'none', // full licenses are in a separate file
     metafile: true,
     logLevel: 'warning',
   });

@@ -1,7 +1,7 @@
 /**
- * Runs a TypeScript program as one bundle: `node scripts/run-bundled.mjs FILE [ARGUMENTS]`. For programs that work for
- * minutes, like the simulator: tsx starts as quickly, but names every closure anew each time that one is made.
- * The bundle lies below node_modules, from where packages are found, and removes itself once it is loaded.
+ * Runs a TypeScript program as one bundle: `node scripts/run-bundled.mjs FILE [ARGUMENTS]`. Use it for long-running
+ * programs such as the simulator: tsx starts just as fast, but sets a closure's name every time it creates one. The
+ * bundle is written under node_modules so that packages resolve, and deletes itself once it is loaded.
  */
 import { mkdirSync, mkdtempSync } from 'node:fs';
 import path from 'node:path';

@@ -1,9 +1,8 @@
 /**
- * The pause that clients see when a leader is moved on purpose: one client writes one key after the other in a closed
- * loop to the shard, through a node that forwards, while another load runs on all shards; the shard's leadership goes
- * round the nodes. The pause of a transfer is the longest time between two acknowledgements around it. On a machine that
- * is busy with other things writes pause without any transfer, too: as many stretches of the same length are measured
- * before, and told beside the figure.
+ * Measures the pause that clients see during a leadership transfer. One client writes to a shard in a closed loop
+ * through a forwarding node, while a background load runs on all shards and the shard's leadership rotates among the
+ * nodes. A transfer's pause is the longest gap between two acknowledgments around it. Writes also pause on a busy
+ * machine, so the same number of intervals without a transfer is reported as a baseline.
  */
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';

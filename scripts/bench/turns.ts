@@ -1,4 +1,7 @@
-/** One turn of a system: start it, measure its rows, stop it. A row that fails is refused with its reason; others go on. */
+/**
+ * One system's turn: start it, measure its rows, and stop it. If a row fails, the reason is recorded and the other rows
+ * still run.
+ */
 import { mkdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -50,7 +53,7 @@ type Measure = (row: Row) => Promise<Sample>;
 const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'floor']);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
-/** Less can't be told from nothing: the system counts processor time in steps of 10 ms. */
+/** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
 const IDLE_SECONDS_MIN = 10;
 const RELED_MS_MAX = 30_000;
 /** Longer than all stretches and transfers of a round together. */
@@ -290,7 +293,7 @@ async function measureKilledNode(cluster: RunningQuorate): Promise<Sample> {
   return figureSample(performance.now() - killedAtMs, 'ms until every group is led again', 0);
 }
 
-/** The load goes on until the last transfer is done. */
+/** The load continues until the last transfer finishes. */
 async function transferTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const cluster = await startCluster(round.context, folder);
   const { pids, grpcPorts, forwardPorts } = cluster;
@@ -313,7 +316,7 @@ async function transferTurn(round: Round, rows: readonly Row[], folder: string):
   }
 }
 
-/** Taken by the test that kills nodes under load: it knows what counts as writable again. */
+/** Measured by the test that kills nodes under load, which defines when a shard is writable again. */
 async function failoverTurn(round: Round, rows: readonly Row[]): Promise<void> {
   const { children, root } = round.context;
   const none: RunningSystem = { pids: [], stop: () => Promise.resolve() };
@@ -377,7 +380,7 @@ function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<vo
   return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, folder);
 }
 
-/** Measures as `spread`, in a cluster that has got this command of `quorate`. */
+/** Runs this `quorate` command against the cluster, then measures like `spread`. */
 async function turnAfter(
   words: readonly string[],
   round: Round,
@@ -447,7 +450,7 @@ export async function measureClusterRow(round: Round, row: Row, cluster: Running
     before = await counters();
   };
   const { sample, reads } = await driveClusterRow(round, row, cluster, again);
-  // An open loop has as much open as is due, so nothing follows for it from how many are open at once.
+  // An open loop has no limit on requests in flight.
   const openMax = row.perSecond > 0 ? Infinity : row.clients * row.pipeline;
   const why = whyReadsDontCount(before, await counters(), reads, openMax);
   if (why !== null) throw new Error(why);

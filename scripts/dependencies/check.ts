@@ -1,4 +1,7 @@
-/** `npm run check:dependencies`: checks the licences of all packages, and looks for known vulnerabilities in the shipped ones. */
+/**
+ * `npm run check:dependencies`: checks the licenses of all packages, and looks for known vulnerabilities in the shipped
+ * ones.
+ */
 import { spawnSync } from 'node:child_process';
 import { Command } from 'commander';
 

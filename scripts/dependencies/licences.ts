@@ -1,7 +1,7 @@
-/** Checks that every package has a licence under which Quorate may use it. A licence that is not listed here is refused. */
+/** Checks that every package has a license that Quorate may use. Any license not listed here is rejected. */
 import type { LockedPackage } from './locked-packages.js';
 
-/** These ask for no more than a notice, which `dist/bin/LICENSES` gives. */
+/** These require only a notice, which `dist/bin/LICENSES` provides. */
 const SHIPPED = ['0BSD', 'Apache-2.0', 'BlueOak-1.0.0', 'BSD-2-Clause', 'BSD-3-Clause', 'ISC', 'MIT'];
 const FOR_DEVELOPMENT = [...SHIPPED, 'MPL-2.0'];
 

@@ -1,4 +1,4 @@
-/** Every file of the repository that is made from the code: its path, and what it should hold. */
+/** Every generated file in the repository, with its path and expected content. */
 import path from 'node:path';
 
 import { benchmarksPage } from '../bench/results/docs-table.js';

@@ -1,4 +1,4 @@
-/** `npm run docs`: writes the files that are made from the code. */
+/** `npm run docs`: writes the files that are generated from the code. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 

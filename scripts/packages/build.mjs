@@ -86,7 +86,7 @@ async function join(entries, folder, format, { plugins = [], ...options }) {
     format,
     target: 'node20',
     plugins: [sharedEntries(entries, format), ...plugins],
-    legalComments: 'none', // whole licences stand beside
+    legalComments: 'none', // full licenses are in a separate file
     metafile: true,
     logLevel: 'warning',
     ...options,

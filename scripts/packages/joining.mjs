@@ -1,4 +1,4 @@
-/** What the builds share that join modules and libraries into a few files. */
+/** Shared code for the builds that bundle modules and libraries. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -18,7 +18,7 @@ export const APART = [
   'grpc-health-check',
 ];
 
-/** The licences of all packages that these files belong to. */
+/** The licenses of all packages that these files belong to. */
 export function licencesOf(files) {
   const folders = new Set(files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file)?.[0]));
   folders.delete(undefined);

@@ -50,7 +50,7 @@ export async function selfSigned(
   return { cert: made.toString('pem'), key };
 }
 
-/** Runs something on a day before today. */
+/** Runs a function with the clock set this many days back. */
 export async function daysAgo<T>(days: number, run: () => Promise<T>): Promise<T> {
   vi.useFakeTimers({ now: Date.now() - days * 86_400_000, toFake: ['Date'] });
   try {

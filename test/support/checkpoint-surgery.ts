@@ -1,6 +1,6 @@
 /**
- * Checkpoint files that are wrong in a known way: where the sections of a good one begin, and copies of it that were cut,
- * flipped, put together otherwise or made by another version. Layout: src/codec/disk/checkpoint-file.ts.
+ * Builds checkpoint files with known defects: truncated, bit-flipped, rearranged, or written by another version. Also
+ * finds the section boundaries of a valid file. See src/codec/disk/checkpoint-file.ts for the layout.
  */
 import { crc32 } from '../../src/adapters/hashes.js';
 import { concatBytes } from '../../src/base/index.js';
@@ -42,7 +42,7 @@ export function dissect(file: Uint8Array): Anatomy {
   }
 }
 
-/** The parts with a footer of their own, whose counts and CRC are right: only the frames can tell what is wrong. */
+/** Joins the parts and adds a footer with correct counts and CRC, so that only the frames reveal a defect. */
 export function assemble(header: Uint8Array, frames: Anatomy['frames']): Uint8Array {
   const body = concatBytes([header, ...frames.map(({ bytes }) => bytes)]);
   const plainBytes = frames.reduce((sum, frame) => sum + frame.plainBytes, 0);
@@ -59,7 +59,7 @@ export function flipped(file: Uint8Array, at: number, bit = 0): Uint8Array {
   return copy;
 }
 
-/** A file as another version of the program would write it: whole, by its own measure. */
+/** An internally consistent file, as another version of the program would write it. */
 export function ofVersion(file: Uint8Array, version: number): Uint8Array {
   const { header, frames } = dissect(file);
   const copy = header.slice();
@@ -69,7 +69,7 @@ export function ofVersion(file: Uint8Array, version: number): Uint8Array {
   return assemble(copy, frames);
 }
 
-/** Frame `number` made anew: these packed bytes, said to be so long when plain; every CRC is right. */
+/** Builds frame `number` from these packed bytes and the claimed uncompressed length, with correct CRCs. */
 export function frameOf(
   number: number,
   packed: Uint8Array,
@@ -85,8 +85,8 @@ export function frameOf(
 }
 
 /**
- * Everything that a bad disk or a careless hand makes of a file, at every boundary of its sections; with the name under
- * which it must be refused. A flipped bit may also make a file look cut off.
+ * Yields corrupt variants of a file at every section boundary, each with its expected error. A flipped bit may also
+ * make a file look truncated.
  */
 export function* wrongFiles(file: Uint8Array): Generator<{ what: string; bytes: Uint8Array; code: RegExp }> {
   const { header, frames, footer, boundaries } = dissect(file);
@@ -110,7 +110,8 @@ export function* wrongFiles(file: Uint8Array): Generator<{ what: string; bytes: 
   }
   for (let i = 0; i < frames.length; i++) {
     const without = frames.filter((_, n) => n !== i);
-    // Without its last frame and with a footer to match a file is whole: that the state is not, its loader finds.
+    // A file without its last frame but with a matching footer is valid. Only the loader detects that the state is
+    // incomplete.
     const isLast = i === frames.length - 1;
     const rest = isLast ? withFooter(header, without, footer) : assemble(header, without);
     yield { what: `without frame ${i}`, bytes: rest, code: damaged };

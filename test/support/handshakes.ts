@@ -13,7 +13,7 @@ export interface Shaken {
   readonly messages: readonly Uint8Array[];
 }
 
-/** `alter` may replace a message on its way. */
+/** `alter` may replace a message in transit. */
 export function shakeHands(
   dialer: Side,
   listener: Side,
@@ -33,7 +33,7 @@ export function shakeHands(
   return { dialer: outcomeOf(first), listener: outcomeOf(second), messages };
 }
 
-/** As `quorate join-token --new-cluster` makes one, but the same for the same letter. */
+/** A token like those from `quorate join-token --new-cluster`, but determined by `letter`. */
 export function foundingToken(letter: string, expiresMs: number): JoinToken {
   return {
     id: encodeTokenId(null, expiresMs, encodeUtf8(letter.repeat(8))),

@@ -1,10 +1,10 @@
-/** Memory that rots: bytes of a table that change by nobody's command. Reaches inside, where no command leads. */
+/** Simulates memory corruption by changing a table's internal bytes directly. */
 import { assert, encodeUtf8 } from '../../src/base/index.js';
 import { Item } from '../../src/kv/table/item.js';
 import type { Kv } from '../../src/kv/index.js';
 import type { ShardState } from '../../src/kv/state/shard-state.js';
 
-/** Flips the lowest bit of the last byte of the key's value, where it lies. Twice is as never. */
+/** Flips the lowest bit of the value's last byte in place. A second call restores it. */
 export function flipValueBit(kv: Kv, key: string): void {
   const { state } = kv as unknown as { readonly state: ShardState };
   const bytes = encodeUtf8(key);

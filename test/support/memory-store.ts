@@ -35,7 +35,7 @@ export class MemoryStore implements BackupStore {
     this.files.delete(name);
   }
 
-  /** The last name that ends so. */
+  /** The last name with this suffix. */
   find(ending: string): string {
     return [...this.files.keys()].sort().findLast((name) => name.endsWith(ending)) ?? '';
   }

@@ -2,7 +2,7 @@ import { createSha1 } from '../../src/adapters/hashes.js';
 import { ByteWriter, fromHex } from '../../src/base/index.js';
 import { beginScript, CompiledScripts, putValue, ScriptRunner, type Script } from '../../src/kv/index.js';
 
-/** One for the whole process: no script sees what others left. */
+/** Shared by the whole process, since scripts can't see each other's state. */
 export const compiledScripts = new CompiledScripts(createSha1);
 export const scriptRunner = new ScriptRunner(compiledScripts);
 

@@ -1,6 +1,6 @@
 /**
- * Scripted tests: a file is a row of cases, each some command lines, a line `----`, and the expected output up to an
- * empty line. `REWRITE=1` writes the outputs anew: read the difference before you keep it.
+ * Scripted tests. A file is a series of cases, each with command lines, a `----` line, and the expected output up to an
+ * empty line. `REWRITE=1` regenerates the outputs; review the diff before you keep it.
  *
  *   # a comment, kept with the case that follows
  *   command argument argument

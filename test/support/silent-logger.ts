@@ -1,4 +1,4 @@
-/** A logger that says nothing. */
+/** A logger that discards all output. */
 import type { Logger } from '../../src/ports/index.js';
 
 export const silentLogger: Logger = {

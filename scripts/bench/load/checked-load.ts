@@ -1,7 +1,8 @@
 /**
- * A steady load through the SDK that checks what it is told: counters, each with one operation open at a time, half of them
- * INCRs and half reads. An answer below what was acknowledged before is a lost write or a stale read, one that skips a
- * number without an unknown outcome is a write that was applied twice. Latencies count from when an operation was due.
+ * A steady SDK load that verifies its replies. It uses counters, each with one operation in flight; half of the
+ * operations are INCRs and half are reads. A value below the last acknowledged one means a lost write or a stale read.
+ * A skipped number without an unknown outcome means that a write was applied twice. Latency is measured from when an
+ * operation was due.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -18,9 +19,9 @@ const TICK_MS = 5;
 
 interface Counter {
   readonly key: string;
-  /** The highest that was answered. */
+  /** The highest value returned so far. */
   told: number;
-  /** INCRs whose outcome nobody knows. */
+  /** INCRs with an unknown outcome. */
   unknown: number;
   isOpen: boolean;
   isReadNext: boolean;
@@ -28,7 +29,7 @@ interface Counter {
 
 export class CheckedLoad {
   readonly latencies = new LatencyHistogram();
-  /** Of the writes among them. */
+  /** Latencies of the writes only. */
   readonly writeLatencies = new LatencyHistogram();
   operations = 0;
   errors = 0;
@@ -50,13 +51,13 @@ export class CheckedLoad {
       told: 0,
       unknown: 0,
       isOpen: false,
-      // Half of them each way: else there would be no write to miss for a whole round of reads.
+      // Half of the counters start with a read. Otherwise there would be whole rounds without writes.
       isReadNext: i % 2 === 1,
     }));
     this.over = this.run();
   }
 
-  /** Figures of a stretch begin anew. */
+  /** Resets the figures for the next measurement interval. */
   clear(): void {
     this.latencies.clear();
     this.writeLatencies.clear();
@@ -80,7 +81,7 @@ export class CheckedLoad {
       await sleep(TICK_MS);
       const nowMs = performance.now();
       const wanted = ((nowMs - beganMs) / 1000) * this.perSecond;
-      // Who is late is late for all that waited, but a stall is not made up for by a flood.
+      // A stall counts toward the latency of every waiting operation, but isn't followed by a burst to catch up.
       for (let tries = this.counters.length; due < wanted && tries > 0; tries--) {
         const counter = this.counters[at++ % this.counters.length] as Counter;
         if (counter.isOpen) continue;

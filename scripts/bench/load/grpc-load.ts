@@ -50,7 +50,7 @@ function keepBusy(client: number): void {
     const done = (error: ServiceError | null): void => {
       openCount--;
       meter.onAnswer(performance.now() - startedMs, error?.message ?? null, isRead);
-      // A refusal that comes at once must not make a loop without end within one turn of the event loop.
+      // An immediate rejection must not cause an endless loop within one event loop turn.
       if (error) setTimeout(next, 1);
       else next();
     };

@@ -1,6 +1,6 @@
 /**
- * What a load generator counts. Operations before the window (the warm-up) and after it are answered, and not measured.
- * CPU of this process and of the servers is taken at both ends of the window, so that start-up isn't in it.
+ * A load generator's counters. Operations before the measurement window (the warm-up) and after it aren't measured. CPU
+ * time of this process and of the servers is sampled at both ends of the window, which excludes startup.
  */
 import { cpuSecondsOf } from '../processes/children.js';
 import { LatencyHistogram } from '../results/latency-histogram.js';
@@ -19,7 +19,7 @@ export interface LoadResult {
   readonly errorText: string;
   /** Reads answered without an error, warm-up included: for the proof that they were linearizable. */
   readonly readsAnswered: number;
-  /** Paced runs: part of what was due could not be sent, since too much was unanswered. */
+  /** For paced runs: some requests couldn't be sent on time, because too many were in flight. */
   readonly isBehind: boolean;
 }
 
@@ -114,7 +114,7 @@ export function readConfig<T>(): T {
   return JSON.parse(process.argv[2] ?? 'null') as T;
 }
 
-/** Waits until nothing is open any more, at most five seconds. */
+/** Waits up to five seconds until no requests are in flight. */
 export async function untilAnswered(openCount: () => number): Promise<void> {
   const endMs = performance.now() + 5000;
   while (openCount() > 0 && performance.now() < endMs)

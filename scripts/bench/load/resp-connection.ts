@@ -28,12 +28,12 @@ function frameOf(
   if (command === 'GET') return [`*2\r\n$3\r\nGET\r\n$${KEY_BYTES}\r\n`, '\r\n'];
   const value = `\r\n$${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`;
   if (command === 'SET') return [`*3\r\n$3\r\nSET\r\n$${KEY_BYTES}\r\n`, value];
-  // The hash tag keeps the slot of the key, at whose node the connection is.
+  // The hash tag keeps the key in a slot that this connection's node serves.
   const head = `*5\r\n$7\r\nEVALSHA\r\n$40\r\n${LIMITER_SHA1}\r\n$1\r\n1\r\n$${KEY_BYTES + 4}\r\n{`;
   return [head, '}:l\r\n$5\r\n60000\r\n'];
 }
 
-/** Has a node learn the script of the limiter, and tell the others. */
+/** Loads the limiter script on one node, which passes it to the other nodes. */
 export async function loadLimiter(address: string, caFile = ''): Promise<void> {
   const socket = openSocket(address, caFile);
   socket.write(`*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$${LIMITER.length}\r\n${LIMITER}\r\n`);
@@ -48,7 +48,7 @@ export class RespConnection {
   /** Chooses the key of each command that `send` sends; by default all keys of the node are equally likely. */
   nextKey = (): number => this.keys[this.dice.below(this.keys.length)] as number;
   private readonly socket: Socket;
-  /** When each unanswered command was due, in order; those before `answered` are history. */
+  /** When each command was due, in order. Entries before `answered` are finished. */
   private due: number[] = [];
   private answered = 0;
   private readonly dice: Dice;
@@ -118,7 +118,7 @@ export class RespConnection {
     const dueMs = this.due[this.answered++] as number;
     this.meter.onAnswer(performance.now() - dueMs, error, this.command === 'GET');
     if (this.answered < this.due.length) {
-      // History is dropped now and then, so that the list stays as long as what is open.
+      // Drop finished entries periodically, so that the list doesn't keep growing.
       if (this.answered >= 4096) {
         this.due = this.due.slice(this.answered);
         this.answered = 0;

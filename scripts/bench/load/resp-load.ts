@@ -33,7 +33,7 @@ export interface RespLoadConfig extends Timing {
 }
 
 const TICK_MS = 1;
-/** A paced run stops sending when this much is unanswered: the server is far behind, and memory has an end. */
+/** A paced run stops sending when this many commands are in flight, to bound memory when the server falls behind. */
 const OPEN_MAX = 100_000;
 
 interface Target {
@@ -116,7 +116,7 @@ function pace(): void {
   tick();
 }
 
-/** The connections of a node share its keys, a stretch each. */
+/** Each of a node's connections writes one range of the node's keys. */
 async function fill(): Promise<void> {
   meter.open();
   await Promise.all(
@@ -145,12 +145,12 @@ async function fill(): Promise<void> {
   meter.close();
 }
 
-/** Who is sent what. With fewer clients than nodes, some nodes get none. */
+/** Assigns keys to nodes. With fewer clients than nodes, some nodes get no load. */
 async function findTargets(): Promise<Target[]> {
   const all = Uint32Array.from({ length: config.keys }, (_, i) => i);
   if (!config.slotMap) {
     const count = Math.min(config.addresses.length, config.clients);
-    // A fill must write each key once: the nodes share the keys. Otherwise each may be asked for any.
+    // A fill must write each key once, so the keys are divided among the nodes. Otherwise any node may get any key.
     return config.addresses.slice(0, count).map((address, node) => ({
       address,
       keys: config.mode === 'fill' ? all.filter((key) => key % count === node) : all,

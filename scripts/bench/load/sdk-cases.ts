@@ -1,6 +1,6 @@
 /**
- * The rows of the SDK that are no steady load, each in a process of its own. A row fails if it didn't measure what it says.
- * Prints its figures as JSON.
+ * The SDK benchmarks that aren't a steady load. Each runs in its own process, fails if it didn't measure what it claims
+ * to, and prints its figures as JSON.
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
@@ -104,7 +104,7 @@ async function stampedes(): Promise<Figure[]> {
   return [{ value, unit: `ms with one load of ${LOADER_MS} ms` }];
 }
 
-/** The memory is the most that the process had beyond what it had with the items alone. */
+/** Reports peak memory beyond what the items themselves take. */
 async function setMany(): Promise<Figure[]> {
   const client = await connect();
   const opened: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Load through the SDK in a process of its own: `clients` workers of one SDK client, each with `pipeline` operations
- * open, half of them reads and half writes by a coin. The same load can go through ioredis, to compare.
+ * SDK load in a separate process: `clients` workers share one SDK client, each with `pipeline` operations in flight.
+ * Each operation is randomly a read or a write. The same load can run through ioredis for comparison.
  */
 import type { CacheClient as SdkClient } from '../../../src/sdk.js';
 import { Meter, readConfig, untilAnswered } from './meter.js';

@@ -5,7 +5,9 @@ export type Case = (typeof CASES)[number];
 
 export const KEY_BYTES = 16;
 export const VALUE_BYTES = 32;
-/** Bytes a key over key and value, by what the system said that it takes (`resident`) and by what the table counts (of a Map: its heap's). */
+/**
+ * Overhead per key in bytes, as reported by the OS (`resident`) and as counted by the table (for a Map, by the heap).
+ */
 export interface MemoryFigures {
   readonly freshBytes: number;
   /** After as many overwrites as there are keys, a fifth of them deleted, and the tables tidied up. */
@@ -23,7 +25,7 @@ export interface SpeedFigures {
   readonly setNs: number;
 }
 
-/** What one process tells of a kind of step. */
+/** One process's results for one kind of step. */
 export interface StepRun {
   /** Steps that took 0.5 ms or more without the collector: their number and milliseconds by the clock. */
   readonly long: readonly (readonly [n: number, ms: number])[];
@@ -35,8 +37,8 @@ export interface StepRun {
 export type StepFigures = Readonly<Record<string, StepRun>>;
 
 /**
- * Milliseconds of the steps that were long in every run, the least that each took, longest first. What the system does
- * beside falls on other steps each time; what a step itself has to do is the same.
+ * Returns the minimum duration in milliseconds of each step that was slow in every run, longest first. System noise
+ * hits different steps in each run, while a step's own work stays the same.
  */
 export function longInAll(runs: readonly StepRun[]): number[] {
   const [first, ...others] = runs.map(({ long }) => new Map(long));

@@ -1,7 +1,7 @@
 /**
- * The measured process: child.mjs CASE KEYS SHARDS EXPIRY(0|1). Runs with --expose-gc, on the
- * compiled code: a loader of TypeScript keeps megabytes that come and go. Nothing is allocated in the loops but
- * by what is measured, so that the collector's own room doesn't count.
+ * The measured process: child.mjs CASE KEYS SHARDS EXPIRY(0|1). Runs with --expose-gc on the compiled code, because a
+ * TypeScript loader's memory varies by megabytes. Only the code under test allocates in the loops, so that the garbage
+ * collector's overhead isn't counted.
  */
 import { readFileSync } from 'node:fs';
 import { PerformanceObserver } from 'node:perf_hooks';
@@ -14,11 +14,11 @@ import { KeyHasher } from '../../../dist/src/kv/table/hashing.js';
 // As in cases.ts, which this process must not load.
 const KEY_BYTES = 16;
 const VALUE_BYTES = 32;
-/** Of keys with an expiry: the range that they are spread over. */
+/** The range over which expiry times are spread. */
 const EXPIRY_SPREAD_MS = 86_400_000;
 
 const WARM_UP_KEYS = 30_000;
-/** Shorter steps are not told. */
+/** Shorter steps aren't reported. */
 const LONG_MS = 0.5;
 const TURN_WRITES = 4096;
 const ROUNDS_MAX = 30;
@@ -71,7 +71,7 @@ async function measureMemory(store) {
   };
 }
 
-/** As a node does: some thousand writes, then a turn of the event loop, in which memory that was given up can go. */
+/** Like a node, yields to the event loop every few thousand writes, so that released memory can be freed. */
 async function inTurns(count, write) {
   for (let n = 0; n < count; n++) {
     write(n);
@@ -94,8 +94,8 @@ function measureSpeed(store) {
 }
 
 /**
- * One operation at a time; told are those that took long, by their number, so that runs can be compared: the same number
- * does the same work in each. A step during which the collector ran shows apart, as it isn't the table's.
+ * Runs one operation at a time and reports the slow ones by index. An index does the same work in every run, so runs
+ * can be compared. Steps that include a garbage collection are reported separately.
  */
 async function measureSteps() {
   const tables = new Tables();
@@ -162,7 +162,7 @@ function nanoseconds(run) {
   return ((user + system) * 1000) / keyCount;
 }
 
-/** After collections, until three of them in turn free nothing any more: start-up leaves megabytes that go late. */
+/** Collects garbage until three collections in a row free nothing, because startup garbage is freed late. */
 async function residentBytes() {
   let least = Infinity;
   for (let round = 0, same = 0; round < ROUNDS_MAX && same < 3; round++) {
@@ -267,7 +267,7 @@ class Tables {
   }
 }
 
-/** What a program without a table of its own would do: a string for each key, a Buffer for each value. */
+/** The baseline without a custom table: a string for each key and a Buffer for each value. */
 class PlainMap {
   map = new Map();
   emptyBytes = heapBytes();

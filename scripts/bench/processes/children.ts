@@ -1,6 +1,6 @@
 /**
- * Processes that the benchmark starts. All are known by pid here, so that `endAll` leaves none behind, on whatever way
- * we end. Where Debian's `setpriv` is there, the kernel also ends them when this process is killed outright.
+ * Tracks the benchmark's child processes by pid, so that `endAll` leaves none behind however the run exits. If
+ * `setpriv` is installed, the kernel also kills them when this process is killed.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
@@ -56,10 +56,10 @@ export class Children {
   private readonly alive = new Set<Child>();
   private closed = false;
 
-  /** A server: runs until it is stopped; what it says goes to a file. */
+  /** Starts a server, which runs until it is stopped. Its output goes to a file. */
   start(name: string, command: readonly string[], logFile: string, cwd: string): Child {
     const log = openSync(logFile, 'a');
-    // A process group of its own: Ctrl-C in a terminal reaches us alone, and we stop it in order.
+    // A separate process group keeps Ctrl-C from reaching the child, so that we can shut it down gracefully.
     const child = this.spawn(name, command, { stdio: ['pipe', log, log], detached: true, cwd });
     closeSync(log);
     child.process.stdin?.on('error', () => undefined); // it ended first
@@ -112,7 +112,7 @@ export class Children {
     await Promise.all([...this.alive].map((child) => child.stop()));
   }
 
-  /** Nothing can be started any more: the run is over, or somebody asked for its end. */
+  /** True once the run has finished or was interrupted. No more processes can be started. */
   get isClosed(): boolean {
     return this.closed;
   }
@@ -152,7 +152,7 @@ function cpuOfEndedChildren(): number {
   return parseProcStat(readFileSync('/proc/self/stat', 'utf8')).endedChildren;
 }
 
-/** Waits for a condition of the outside world; says which one didn't come. */
+/** Waits for an external condition, and names it in the error on timeout. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what: string,

@@ -1,6 +1,6 @@
 /**
- * Runs one load generator against a running system and gives back one sample. Every generator is a process of its own,
- * is warmed up first and is bounded in time; how much it does follows from the rate that the warm-up showed.
+ * Runs one load generator against a running system and returns one sample. Each generator is a separate process with a
+ * warm-up and a time limit. The warm-up's rate determines the number of operations.
  */
 import path from 'node:path';
 
@@ -19,14 +19,14 @@ import type { Row } from '../results/rows.js';
 import type { Figure, Sample } from '../results/samples.js';
 import { planCount } from '../results/statistics.js';
 
-/** More errors than this share and a row tells nothing. */
+/** A row with a higher error rate is meaningless. */
 const ERROR_SHARE_MAX = 0.01;
 /** A million writes take their time, whatever `--seconds` says. */
 const SDK_CASE_MS_MAX = 180_000;
 /** A first guess per open command, to have something to size the warm-up by. */
 const FIRST_COUNT_PER_OPEN = 20;
 
-/** A sample, and how many reads were answered between the two looks at the servers' counters. */
+/** A sample, and the number of reads served between the two readings of the servers' counters. */
 export interface Driven {
   readonly sample: Sample;
   readonly reads: number;
@@ -304,7 +304,7 @@ function refuseErrors(errors: number, of: number, text: string): void {
   if (errors > of * ERROR_SHARE_MAX) throw new Error(`${errors} of ${of} operations failed: ${text}`);
 }
 
-/** Whatever takes ten times as long as it should, and a while more, hangs. */
+/** A run that takes ten times as long as expected, plus a margin, is considered hung. */
 function limitMs(context: BenchContext): number {
   return (context.options.quick ? 10_000 : 30_000) + context.options.seconds * 10_000;
 }

@@ -1,4 +1,4 @@
-/** Under which conditions was measured: the machine, the versions, and how fast its disk makes bytes durable. */
+/** The conditions of a measurement: the machine, the software versions, and the disk's fsync speed. */
 import { spawnSync } from 'node:child_process';
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs';
 import os from 'node:os';
@@ -19,7 +19,7 @@ export interface Conditions {
   readonly commit: string;
   readonly fsyncMedianMs: number;
   readonly fsyncP99Ms: number;
-  /** Load average of the last minute before we began: on a busy machine figures are good for nothing. */
+  /** The one-minute load average before the run. Results from a busy machine are unreliable. */
   readonly loadBefore: number;
 }
 

@@ -1,4 +1,4 @@
-/** What load generators print, as figures. Pure; whatever isn't understood is an error and never a zero. */
+/** Parses load generator output. Pure. Unrecognized output causes an error, never a zero. */
 
 export interface Rate {
   readonly perSecond: number;

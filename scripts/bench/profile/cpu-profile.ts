@@ -102,7 +102,10 @@ function splitKey(key: string): { name: string; module: string } {
   return { name: key.slice(0, at), module: key.slice(at + 1) };
 }
 
-/** `src/group` of ours, the package's name of others, `node:net` of Node's own, `native` and `v8` of what has no file. */
+/**
+ * Returns a folder such as `src/group` for our code, the package name for dependencies, a name such as `node:net` for
+ * Node.js modules, and `native` or `v8` for code without a file.
+ */
 export function moduleOf(functionName: string, url: string): string {
   const packaged = /\/node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(url);
   if (packaged !== null) return packaged[1] as string;

@@ -33,7 +33,7 @@ interface Reading {
   readonly mainThreadSeconds: number;
 }
 
-/** Returns true when there is something to see. Of a single row it also prints the modules and functions. */
+/** Returns true if there are results. For a single row, it also prints the modules and functions. */
 export async function runProfile(
   context: BenchContext,
   rows: readonly Row[],
@@ -57,7 +57,7 @@ export async function runProfile(
       say(`${row.id}: ${Math.round(perSecond).toLocaleString('en')}/s`);
     }
   } finally {
-    await cluster.stop(); // a node writes its profile when it ends in order
+    await cluster.stop(); // a node writes its profile on graceful shutdown
   }
   const profiles = readdirSync(profilesFolder)
     .filter((name) => name.endsWith('.cpuprofile'))

@@ -1,6 +1,6 @@
 /**
- * Latencies of a run in constant memory: buckets that grow by 2 %, from 1 microsecond to more than a minute. A quantile
- * is the upper edge of its bucket, so it is never told too low, and at most 2 % too high.
+ * Records latencies in constant memory, in buckets that grow by 2 % from 1 microsecond to over a minute. A quantile is
+ * the upper edge of its bucket, so it is never too low and at most 2 % too high.
  */
 
 const GROWTH = 1.02;

@@ -6,7 +6,7 @@ import type { Results, Sample } from './samples.js';
 import { median, ratioOf, spreadOf } from './statistics.js';
 import type { Verdict } from './targets.js';
 
-/** Which row of the same run a row is set against. */
+/** The row of the same run that this row is compared with. */
 export function peerOf(row: Row): string | null {
   if (row.system === 'sdk' && row.load === 'mix' && row.clients > 1)
     return `ioredis.mix.${row.clients}x${row.pipeline}`;
@@ -77,7 +77,7 @@ function cellsOf(row: Row, samples: readonly Sample[], results: Results): string
   ];
 }
 
-/** Of rows that are a figure, or a few: the medians, with their units. Null for rows of operations. */
+/** Formats the medians and units of a row that reports standalone figures. Returns null for throughput rows. */
 export function figureOf(samples: readonly Sample[]): string | null {
   const figures = samples.map(({ figure, moreFigures = [] }) =>
     figure === undefined ? [] : [figure, ...moreFigures],

@@ -208,7 +208,7 @@ export function selectRows(all: readonly Row[], words: readonly string[]): Selec
   return { ok: true, rows };
 }
 
-/** The order of things in a round: rotated, so that nobody is always first or always after the same one. */
+/** Rotates the order for each round, so that no item always runs first or after the same item. */
 export function rotate<T>(items: readonly T[], round: number): T[] {
   const by = items.length === 0 ? 0 : round % items.length;
   return [...items.slice(by), ...items.slice(0, by)];

@@ -22,7 +22,7 @@ export interface Sample {
   readonly figure?: Figure;
   /** Further figures of such a row. */
   readonly moreFigures?: readonly Figure[];
-  /** Of a paced run: what was to be sent each second. */
+  /** For a paced run: the target rate. */
   readonly offeredPerSecond?: number;
 }
 
@@ -36,7 +36,7 @@ export class Results {
     rounds.set(round, sample);
   }
 
-  /** The row gave nothing that counts, and why. */
+  /** Records why the row has no valid result. */
   refuse(rowId: string, why: string): void {
     const reasons = this.refusals.get(rowId) ?? [];
     if (!reasons.includes(why)) reasons.push(why);

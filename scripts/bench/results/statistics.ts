@@ -1,8 +1,8 @@
 /**
- * Figures from a few rounds: medians, spreads and ratios. Pure.
+ * Medians, spreads and ratios over a few rounds. Pure.
  *
- * With five rounds a mean is a plaything of the worst one, so nothing here is a mean; the spread is told as the lowest
- * and the highest value, because with five values a deviation would claim more than is known.
+ * With five rounds, one outlier would dominate a mean, and a standard deviation would be misleading. So this module
+ * uses medians, and reports the spread as the minimum and maximum.
  */
 
 export interface Spread {
@@ -12,7 +12,7 @@ export interface Spread {
   readonly count: number;
 }
 
-/** The middle value; of an even count the mean of the two in the middle. Throws on an empty list. */
+/** The middle value, or the mean of the two middle values. Throws on an empty list. */
 export function median(values: readonly number[]): number {
   if (values.length === 0) throw new Error('no median of nothing');
   const sorted = [...values].sort((a, b) => a - b);
@@ -39,8 +39,8 @@ export function spreadOf(values: readonly number[]): Spread {
 }
 
 /**
- * Ratios round by round, where both were measured in a round: what disturbs the machine for a minute then disturbs
- * both sides of a ratio. Null when no round has both.
+ * Computes ratios within each round, so that a temporary disturbance affects both sides. Returns null if no round has
+ * both values.
  */
 export function ratioOf(
   ours: ReadonlyMap<number, number>,

@@ -1,4 +1,4 @@
-/** What clients saw while something happened to the cluster: one row of a table for each stretch, beside the last quiet one. */
+/** What clients saw during cluster changes: one table row per interval, compared with the last quiet interval. */
 import type { CheckedLoad } from '../load/checked-load.js';
 import { spreadOf } from './statistics.js';
 
@@ -8,9 +8,9 @@ export interface Stretch {
   readonly operationsPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** p99 in that of the quiet stretch before. */
+  /** The p99 as a multiple of the preceding quiet interval's p99. */
   readonly besideQuiet: number;
-  /** The same two of the writes alone. */
+  /** The same two figures for writes only. */
   readonly writesP99Ms: number;
   readonly writesBesideQuiet: number;
   /** The longest that one command took, from when it was due. */
@@ -76,7 +76,7 @@ export class Stretches {
     console.log(describe(row));
   }
 
-  /** Ends the load, and prints what was wrong with its answers. True: nothing was. */
+  /** Stops the load and prints any incorrect replies. Returns true if there were none. */
   async close(): Promise<boolean> {
     await this.load.stop();
     const { violations } = this.load;

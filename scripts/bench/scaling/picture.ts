@@ -26,7 +26,7 @@ const TITLES: Readonly<Record<Axis, string>> = {
   shards: 'shards (three nodes)',
   values: 'size of a value (three nodes)',
 };
-/** Colours that people who can't tell red from green can tell apart. Labels of writes stand above their points. */
+/** A colorblind-safe palette. Labels for writes go above their points. */
 const SERIES = [
   { name: 'SET', cost: 'setUs', colour: '#d55e00', labelDy: -9 },
   { name: 'GET', cost: 'getUs', colour: '#0072b2', labelDy: 17 },

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- backup`: what a backup costs clients, and how long a restore takes. Three nodes get a million keys with random
- * values. Their backup is restored into three new nodes. Then these are written to at half of their top rate, in turn without and
- * with a backup, and the p99 of the two is compared. Ends with 1 if a key is missing.
+ * `npm run bench -- backup`: how a backup affects clients, and how long a restore takes. Three nodes get a million keys
+ * with random values, and their backup is restored into three new nodes. These then take writes at half their peak
+ * rate, alternately with and without a backup, to compare the p99. Exits with 1 if a key is missing.
  */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- compare`: Quorate beside the floor, etcd and Redis on this machine. Systems take turns, never two at once; a round gives
- * each system one turn, and the order moves by one from round to round. What is printed at the end are medians over the
- * rounds and ratios within rounds. docs/reference/benchmarks.md tells the method.
+ * `npm run bench -- compare`: compares Quorate with the floor, etcd and Redis on this machine. Systems run one at a
+ * time, once per round, in rotating order. The output shows medians across rounds and ratios within rounds.
+ * docs/reference/benchmarks.md describes the method.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

@@ -1,9 +1,9 @@
 /**
- * `npm run bench -- moves`: a cluster that grows, shrinks and moves shards while clients write, with the coordinator killed in
- * the middle of each. Three nodes under a steady, checked load; two more join; one of the first is drained and removed; the
- * shard that holds most is moved by hand. For each: how long it took, latencies beside those of a quiet stretch, the longest
- * time without an acknowledged write, errors. Each change is compared with a quiet stretch of the same nodes before it, and
- * beside it stands what the kill costs when nothing else happens. Ends with 1 when anything was lost, repeated or read stale.
+ * `npm run bench -- moves`: grows and shrinks a cluster and moves shards under a steady, verified load, killing the
+ * coordinator during each change. Two nodes join the initial three, one original node is drained and removed, and the
+ * largest shard is moved manually. For each change it reports the duration, latencies, the longest time without an
+ * acknowledged write, and errors. The baselines are a quiet interval before the change, and a kill without any change.
+ * Exits with 1 on a lost write, a duplicate write or a stale read.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,7 +29,7 @@ Under a checked load, two nodes join, one is removed, and a shard is moved. The 
 
 Exit codes: 0 nothing was lost, repeated or read stale; 1 otherwise; 2 usage.`;
 
-/** After a change: plans have ended, and what they left behind (checkpoints, compactions) goes on for a while. */
+/** The wait after a change, because checkpoints and compactions continue after the plans finish. */
 const CALM_MS = 5_000;
 const QUIET_MS = 10_000;
 const COUNTERS = 400;
@@ -75,7 +75,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   return hasPassed ? 0 : 1;
 }
 
-/** The node comes back at once, as a supervisor would see to it. */
+/** The node restarts immediately, as it would under a supervisor. */
 async function killCoordinator(
   cluster: ChangingCluster,
   { coordinator, nodes }: ClusterResponse,
@@ -99,7 +99,7 @@ async function killInTheMiddle(cluster: ChangingCluster): Promise<void> {
   }
 }
 
-/** Values that all belong to one shard, so that it holds so many bytes; random ones, which no compression makes less of. */
+/** Fills one shard to the given size with random, incompressible values. */
 async function fill(client: SdkClient, megabytes: number): Promise<void> {
   const count = Math.ceil((megabytes * 1024 * 1024) / VALUE_BYTES);
   for (let i = 0; i < count; i += 16) {

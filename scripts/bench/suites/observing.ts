@@ -1,4 +1,4 @@
-/** `npm run bench -- observing`: what it costs that a cluster observes itself while nobody looks. */
+/** `npm run bench -- observing`: the overhead of a cluster's self-monitoring when no client reads the data. */
 import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -23,7 +23,7 @@ const STEP_MS_MAX = 300_000;
 const LOOK_MS = 200;
 const ASK_AGAIN_MS = 250;
 const TRIES = 40;
-/** What systemd and Docker wait before they start a process again that ended unasked. */
+/** How long systemd and Docker wait before restarting a crashed process. */
 const SUPERVISOR_MS = 100;
 /** For a shell to start. */
 const SHELL_MS = 200;
@@ -77,7 +77,7 @@ export class ChangingCluster {
     await this.ask('config', { action: 'set', name: 'shards.autoSplit', value: 'off' });
   }
 
-  /** The build's SDK, connected to all nodes that there are. */
+  /** Connects the built SDK to all current nodes. */
   async connect(): Promise<SdkClient> {
     const sdk = (await import(pathToFileURL(path.resolve('dist/src/sdk.js')).href)) as {
       connect(options: { endpoints: readonly string[] }): Promise<SdkClient>;
@@ -85,7 +85,7 @@ export class ChangingCluster {
     return sdk.connect({ endpoints: this.nodes.map(({ grpc }) => grpc) });
   }
 
-  /** One node more; it joins those before it. */
+  /** Starts another node, which joins the cluster. */
   async start(): Promise<Node> {
     const [grpc = '', peer = '', resp = '', http = ''] = (await freePorts(4)).map(
       (port) => `127.0.0.1:${port}`,
@@ -101,7 +101,7 @@ export class ChangingCluster {
     return node;
   }
 
-  /** Ends it, and tells its exit code: null after a SIGKILL. */
+  /** Stops the node and returns its exit code, or null after SIGKILL. */
   async stop(node: Node, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> {
     node.child.process.kill(signal);
     await node.child.ended;
@@ -113,8 +113,8 @@ export class ChangingCluster {
   }
 
   /**
-   * Ends it and starts it again, as a supervisor would; tells its exit code. The process that becomes the new one is made
-   * before: making one takes a process of this size tens of milliseconds, in which the load that it drives stands still.
+   * Restarts the node as a supervisor would, and returns its exit code. The new process is spawned in advance, because
+   * spawning blocks this process, and with it the load, for tens of milliseconds.
    */
   async restart(node: Node, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> {
     const command = ['sh', '-c', 'read -r _ && exec "$@"', 'sh', process.execPath, ...node.words];

@@ -1,4 +1,4 @@
-/** Whether somebody takes connections on a port of 127.0.0.1. */
+/** Checks whether a port on 127.0.0.1 accepts connections. */
 import net from 'node:net';
 
 export function isListening(port: number): Promise<boolean> {

@@ -11,7 +11,7 @@ import { isListening } from './listening.js';
 
 const START_MS_MAX = 20_000;
 const FILL_KEYS = 1000;
-/** Of key, header and rounding up to a slab class, generously. */
+/** A generous allowance for the key, the header and slab class rounding. */
 const ITEM_BYTES = 256;
 
 /** It has all keys of the benchmark when this returns, and memory enough to evict none. */

@@ -172,7 +172,7 @@ async function startNodes(
   };
 }
 
-/** Until no leader changed for two seconds, or the time for that is over: then it counts as it is. */
+/** Waits until no leader has changed for two seconds. On timeout, the benchmark proceeds anyway. */
 async function untilLeadersStay(nodes: RunningQuorate): Promise<void> {
   const endMs = performance.now() + BALANCE_MS_MAX;
   let last = '';

@@ -12,7 +12,7 @@ export interface RunningRespServer extends RunningSystem {
 
 const START_MS_MAX = 20_000;
 
-/** The append-only file isn't rewritten meanwhile: a second process would share the cores with it by chance. */
+/** AOF rewrites are disabled, because the forked process would compete for CPU at random times. */
 export async function startRedis(
   context: BenchContext,
   folder: string,

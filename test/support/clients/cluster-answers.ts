@@ -1,4 +1,4 @@
-/** A cluster as its coordinator tells of it, and a control client that answers for it, for tests of the command line. */
+/** Fake coordinator responses and a control client that returns them, for CLI tests. */
 import type {
   ClusterResponse,
   ControlClient,
@@ -81,7 +81,7 @@ export interface Asked {
   readonly request: unknown;
 }
 
-/** What a call comes to: an answer, or a failure (which has a `code`). */
+/** A call's outcome: a response, or a failure (which has a `code`). */
 type Outcome = ClusterResponse | ManageResponse | ControlFailure | object;
 
 export class FakeCluster implements ControlClient {

@@ -11,7 +11,7 @@ export interface RanCommand {
   readonly err: string;
 }
 
-/** No terminal and no user. Time passes only while a command sleeps, and answers under way arrive first. */
+/** No terminal and no user. Time passes only while a command sleeps, and responses in flight arrive first. */
 function noTty(): Tty {
   let nowMs = 0;
   return {

@@ -1,10 +1,10 @@
-/** A client that shows whether anything was refused, lost or done twice while a cluster changes. */
+/** A client that detects rejected, lost or duplicated writes while a cluster changes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Between two counts of one client: the machine has other things to do. */
+/** The pause between a client's increments, which limits the load on the machine. */
 const THINK_MS = 4;
 
-/** Counts from 1 on, one after the other, and stops at the first answer that is no next number. */
+/** Increments sequentially from 1, and stops at the first reply that isn't the next number. */
 export class Counter {
   count = 0;
   worstMs = 0;

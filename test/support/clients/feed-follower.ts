@@ -1,6 +1,7 @@
 /**
- * Follows the change feed of a shard from replica to replica with one position, keeps a copy by it, and takes a state
- * only when it is told to. It reads when it was called, and only then: a call that is left out leaves it behind.
+ * Follows a shard's change feed across replicas with a single position, and maintains a copy of the data. It loads the
+ * full state only when the feed requires it. It reads only after a notification, so a missed notification leaves it
+ * behind.
  */
 import { ByteWriter } from '../../../src/base/index.js';
 import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
@@ -18,9 +19,9 @@ const CHUNK_BYTES = 65_536;
 
 export class FeedFollower {
   readonly copy = new FeedCopy();
-  /** It was called, or came to another replica, and has not read to the end since. */
+  /** True if it was notified or switched replicas, and hasn't read to the end since. */
   isDue = false;
-  /** Calls of its readers, and states that it had to take. */
+  /** The number of notifications, and of full states that it had to load. */
   calls = 0;
   resyncs = 0;
   last: FeedReply['kind'] = 'unavailable';
@@ -37,7 +38,7 @@ export class FeedFollower {
     this.isDue = true;
   }
 
-  /** The replica's node is gone, and tells nobody. */
+  /** The replica's node has disappeared without notice. */
   forget(): void {
     this.reader = null;
     this.isDue = false;
@@ -85,19 +86,19 @@ export class FeedFollower {
     return this.last;
   }
 
-  /** The replica has more than was read, and nobody called: what should never be between two turns. */
+  /** True if the replica has unread events but sent no notification. This must never happen between two turns. */
   get isForgotten(): boolean {
     if (this.isDue || this.last !== 'end') return false;
     const newest = this.reader?.newest ?? null;
     return newest !== null && newest.version !== this.copy.position.version;
   }
 
-  /** Where the replica's feed stands, if it tells. */
+  /** The feed's newest position, if the replica reports one. */
   get newest(): FeedPosition | null {
     return this.reader?.newest ?? null;
   }
 
-  /** Compares with the replica's own state, where the copy stands at its end. */
+  /** Compares the copy with the replica's state, if the copy has caught up. */
   verify(): void {
     const taken = this.reader?.takeState() ?? null;
     if (taken === null) return;

@@ -1,6 +1,6 @@
 /**
- * HTTP/2 by hand: frames as a client that means harm sends them, which no library would. Only what the tests need:
- * headers as plain literals, no windows of our own, and a record of the frame types that came back.
+ * A minimal HTTP/2 client that sends malicious frames, which no library would send. It encodes headers as plain
+ * literals, has no flow control, and records the frame types that it receives.
  */
 import net from 'node:net';
 
@@ -68,7 +68,7 @@ export function grpcHeaders(path: string): Record<string, string> {
 
 /** One connection; the greeting was sent. */
 export class RawHttp2 {
-  /** Types of the frames that came, by how many. */
+  /** The number of frames received, by type. */
   readonly came = new Map<number, number>();
   isClosed = false;
   private rest = Buffer.alloc(0);
@@ -97,12 +97,12 @@ export class RawHttp2 {
     });
   }
 
-  /** The other side closed the connection, or said that it listens to it no longer. */
+  /** True if the peer closed the connection or announced that it no longer reads from it. */
   get isOver(): boolean {
     return this.isClosed || this.came.has(FrameType.goaway);
   }
 
-  /** Resolves once the bytes left, or the connection is over: the other side may read slowly, or no more. */
+  /** Resolves once the bytes are sent or the connection closes, since the peer may read slowly or not at all. */
   send(bytes: Uint8Array): Promise<void> {
     if (this.isOver || this.socket.destroyed) return Promise.resolve();
     return new Promise((resolve) => {

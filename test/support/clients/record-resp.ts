@@ -1,17 +1,18 @@
 /**
- * Fills recordings of test/data/resp with the replies of a real server:
+ * Records a real server's replies into the files in test/data/resp:
  *
- *   redis-server --port PORT --save '' & npx tsx test/support/clients/record-resp.ts 127.0.0.1:PORT test/data/resp/NAME.txt
+ *   redis-server --port PORT --save '' & npx tsx test/support/clients/record-resp.ts 127.0.0.1:PORT
+ *   test/data/resp/NAME.txt
  *
- * The requests (`>` and `>>` lines) stay as they are, each `==` begins with an empty database and a new connection, and
- * every reply is written anew, with `{id}` for the connection's id. Only for commands that are answered at once, and alike each time.
+ * The requests (`>` and `>>` lines) are kept, and each `==` starts with an empty database and a new connection. Every
+ * reply is rewritten, with `{id}` for the connection's id. This works only for deterministic, non-blocking commands.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { multibulk } from '../../unit/api/resp/resp-harness.js';
 import { unescapeText, words } from '../../unit/api/resp/recordings.js';
 
-/** A reply may come in pieces; one that is silent for this long has come. */
+/** A reply may arrive in pieces. It is considered complete after this much silence. */
 const SILENCE_MS = 40;
 
 class Conversation {

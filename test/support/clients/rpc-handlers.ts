@@ -21,12 +21,12 @@ export function grpcServer(
   return createGrpcServer({ limits: { ...GRPC_LIMITS, ...limits }, metrics, input, admit: () => true });
 }
 
-/** A listener that answers control calls, as a node that is no member yet. */
+/** Handlers that serve only control calls, like a node that hasn't joined a cluster yet. */
 export function onlyControl(control: ControlHandler): RpcHandlers {
   return withoutLogins(control, refuseUninitialised(), false);
 }
 
-/** One that serves the cache, and is ready. */
+/** Handlers that serve the cache and report ready. */
 export function onlyCache(cache: CacheHandler): RpcHandlers {
   return withoutLogins(
     (method, _request, reply) => reply({ code: 'UNAVAILABLE', message: method }, null),

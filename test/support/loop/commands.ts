@@ -1,4 +1,4 @@
-/** Commands for tests, a sink that writes down what became of them, and results in words. */
+/** Command builders for tests, a sink that records their outcomes, and text formatting for results. */
 import {
   ByteReader,
   ByteWriter,
@@ -100,7 +100,7 @@ function readResult(r: ByteReader): string {
   }
 }
 
-/** What makes attempts at a write one write: its session and sequence; null without a session. */
+/** The session and sequence number that identify a write across retries, or null without a session. */
 export function sessionOf(bytes: Uint8Array): string | null {
   if (!hasSession(bytes, 0)) return null;
   const { session, grantedMs, sequence } = new SessionFieldsSlot().read(new ByteReader(bytes, 4));
@@ -126,7 +126,7 @@ export class RecordingSink implements ResultSink {
   readonly unanswered = new PendingCounts();
   /** Everything in the order it came: `1: ok`, `2 refused NOT_LEADER 0: get a`. */
   readonly lines: string[] = [];
-  /** Raised by a test around calls inside which nothing may be answered. */
+  /** Set by a test around calls that must not reply synchronously. */
   quiet = false;
   onLine: (line: string) => void = () => undefined;
 

@@ -1,6 +1,6 @@
 /**
- * Servers without a cluster, and what they say to each other before they have one: control calls with latency, that
- * may be lost on the way there or on the way back.
+ * Simulates servers that haven't joined a cluster yet, and the control calls between them. Calls have latency, and
+ * requests or replies may be lost.
  */
 import type {
   ControlClient,
@@ -27,7 +27,7 @@ type Lost = 'request' | 'reply' | null;
 
 export class ControlNet {
   private readonly handlers = new Map<string, ControlHandler>();
-  /** Servers by their address for nodes: here they are told apart by the one for clients. */
+  /** Maps peer addresses to the client addresses that identify servers here. */
   private readonly atNodePort = new Map<string, string>();
   readonly calls: { from: string; to: string; method: ControlMethod }[] = [];
   latencyMs: () => number = () => 2;
@@ -174,7 +174,7 @@ export class TestServer {
     }
   }
 
-  /** Plays the meta group: the one truth about nodes stands in the test's own variable. */
+  /** Stands in for the meta group, using the test's variable as the node registry. */
   private join(
     { from }: ControlMethods['join']['request'],
     reply: (failure: ControlFailure | null, response: unknown) => void,

@@ -1,4 +1,7 @@
-/** What the coordinator's tests stand on: the meta group commits at once, or when it is let; groups answer as the test says. */
+/**
+ * The fixture for coordinator tests. The meta group commits immediately or on demand, and the test controls the groups'
+ * responses.
+ */
 import { MetricsRegistry, type GroupId, type NodeId } from '../../../src/base/index.js';
 import type { CoordinatorSettings, CoordinatorPorts } from '../../../src/coordinator/index.js';
 import {
@@ -18,7 +21,7 @@ type Order = Parameters<CoordinatorPorts['order']>[1];
 export class FakedCoordinatorWorld {
   readonly metrics = new MetricsRegistry();
   readonly dead = new Set<NodeId>();
-  /** Who leads each group; nobody is known to where there is none. */
+  /** Each group's leader. A missing entry means that the leader is unknown. */
   readonly leaders = new Map<GroupId, NodeId>();
   readonly orders: Order[] = [];
   settings: CoordinatorSettings = {
@@ -29,7 +32,7 @@ export class FakedCoordinatorWorld {
     copyBytesPerSecondMax: Infinity,
     retireAfterMs: 0,
   };
-  /** What the nodes say to an order. */
+  /** The nodes' response to an order. */
   answer: (order: Order) => OrderResponse | ControlFailure = () => ({
     code: 'UNAVAILABLE',
     message: 'nobody is asked here',

@@ -1,6 +1,5 @@
 /**
- * A gateway on a host that the test plays. Each fake replica keeps what it is handed and answers when the test says
- * so.
+ * A gateway on a fake host. Each fake replica queues the commands that it receives, and replies when the test decides.
  */
 import {
   ByteWriter,
@@ -112,7 +111,7 @@ export class FakeReplica {
     this.onHanded(command);
   }
 
-  /** The oldest that waits. */
+  /** The oldest pending command. */
   private next(): Handed {
     const command = this.handed.shift();
     if (command === undefined) throw new Error('nothing was handed over');
@@ -123,24 +122,24 @@ export class FakeReplica {
     return this.handed.map((command) => command.text);
   }
 
-  /** The oldest ran. */
+  /** Completes the oldest command successfully. */
   ok(): void {
     const { sink, token } = this.next();
     sink.onResult(token, new Uint8Array([0xee, Tag.ok, 0xee]), 1, 2);
   }
 
-  /** The oldest got this result. */
+  /** Completes the oldest command with this result. */
   answer(...result: readonly number[]): void {
     const { sink, token } = this.next();
     sink.onResult(token, Uint8Array.from([0xee, ...result, 0xee]), 1, 1 + result.length);
   }
 
-  /** The oldest is a `resolve`, of a write that never ran. */
+  /** Completes the oldest command, a `resolve`, by reporting that the write never ran. */
   notApplied(): void {
     this.answer(Tag.error, KvError.notApplied);
   }
 
-  /** The oldest ended in a failure that is no refusal. */
+  /** Fails the oldest command with an error that isn't a rejection. */
   fail(reason: ErrorReason): void {
     const { sink, token } = this.next();
     const w = new ByteWriter();
@@ -148,7 +147,7 @@ export class FakeReplica {
     sink.onResult(token, w.buffer, 0, w.length);
   }
 
-  /** The oldest did not run. */
+  /** Rejects the oldest command without running it. */
   refuse(reason: ErrorReason = 'NOT_LEADER', leader: NodeId = 0): void {
     const { sink, token, bytes } = this.next();
     const padded = new Uint8Array(bytes.length + 2);
@@ -278,7 +277,7 @@ export class GatewayNode {
     return replica;
   }
 
-  /** Hands a command in on behalf of a connection; fails the test if anything is answered inside the call. */
+  /** Submits a command for a connection. Fails the test if a reply arrives synchronously. */
   submit(
     sink: RecordingSink,
     token: number,

@@ -1,13 +1,14 @@
 /**
- * One group on real hosts under a random schedule: clients pipeline reads and writes at the leader, leaders are cut
- * off or give their leadership away, and clocks differ. At the end the history must be linearizable, each connection's
- * commands in their order; and a quiet group must do what its members' nodes need of it. What takes the simulator of
- * whole nodes a rare coincidence is brought about here all the time:
+ * Runs one group on real hosts under a random schedule: clients pipeline reads and writes to the leader, leaders are
+ * partitioned or transfer leadership, and clocks differ. The history must be linearizable and preserve each
+ * connection's order, and a quiesced group must still serve its members. Each profile makes a case common that is rare
+ * in the full simulator:
  *
- *  conflicts   leaders that are cut off with writes under way, so that other entries take the place of theirs
- *  expiry      items that live for some ten milliseconds, few writes, and a leadership that wanders between nodes whose
- *              clocks differ: what one leader called gone must be gone with the next, whose clock is behind
- *  sleep       hardly any work, nodes that die and come back while all is quiet
+ *
+ *  conflicts   leaders are partitioned with writes in flight, so that their entries are overwritten
+ *  expiry      short TTLs, few writes, and leadership that moves between nodes with skewed clocks: a key that expired
+ *              under one leader must stay expired under the next, even if its clock is behind
+ *  sleep       almost no load, and nodes that crash and restart while the group is quiesced
  */
 import { Consistency, encodeUtf8, Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
@@ -19,7 +20,7 @@ import { ELECTION_MS, TestHosts, type TestNode } from './hosts.js';
 
 export type GroupProfile = 'conflicts' | 'expiry' | 'sleep';
 
-/** A promise of a group was broken; `rule` names it. */
+/** A group violated the guarantee named by `rule`. */
 export class GroupViolation extends Error {
   override readonly name = 'GroupViolation';
 
@@ -37,7 +38,7 @@ const CONNECTIONS = 6;
 const RUN_MS = 4_000;
 const STEP_MS = 4;
 const KEYS = ['a', 'b'];
-/** Below what a node refuses to lead with (clocks.ts). */
+/** Below the clock offset at which a node refuses to lead (clocks.ts). */
 const CLOCK_OFFSET_MS_MAX = 300;
 const TTL_MS_MAX = 60;
 /** Without faults; many election time-outs. */
@@ -74,7 +75,7 @@ class Connection {
     else replica.submitRead(command, 0, command.length, this.sink, token);
   }
 
-  /** The node that is asked answers it, in no order with the others. */
+  /** The receiving node serves this read, unordered with respect to the other commands. */
   getAnywhere(key: string): void {
     const command = getCommand(key);
     const token = this.begin(key, null, 0, 'none');
@@ -131,7 +132,7 @@ class Connection {
     else throw new GroupViolation('answers are of their command', `${operation.op} was answered ${text}`);
   }
 
-  /** What nobody will answer any more. */
+  /** Abandons the commands that will never get a reply. */
   giveUp(): void {
     for (const { operation } of this.pending.values()) this.chaos.history.end(operation, 'unknown', null, 0);
     this.pending.clear();
@@ -145,7 +146,7 @@ class Connection {
 export class GroupChaos {
   readonly history = new History();
   readonly hosts: TestHosts;
-  /** How often the rarer things happened, so that a test can tell that they did. */
+  /** Counts rare events, so that a test can check that they happened. */
   readonly counts = { cuts: 0, transfers: 0, sleeps: 0, gone: 0 };
   private readonly prng: Prng;
   private readonly connections: Connection[] = [];
@@ -220,7 +221,7 @@ export class GroupChaos {
     this.counts.cuts++;
     if (prng.chance(0.6)) peers.isolate(leader);
     else {
-      // What the leader says arrives late, and so does what it is told.
+      // Delay the leader's messages in both directions.
       const [slowOut, slowIn] = prng.pick([
         [true, true],
         [true, false],
@@ -251,7 +252,7 @@ export class GroupChaos {
     if (!connection.serves) return;
     const key = prng.pick(KEYS);
     const draw = prng.below(100);
-    // Few writes: each of them tells the next leader what time it is.
+    // Keep writes rare, because each one carries the current time to the next leader.
     if (draw < 3) connection.set(key, prng.between(5, TTL_MS_MAX));
     else if (draw < 50) connection.get(key);
     else if (draw < 53) {
@@ -281,7 +282,7 @@ export class GroupChaos {
       const leader = hosts.leader(GROUP);
       const away = prng.chance(0.5) ? leader : hosts.node((leader.id % NODES) + 1);
       const rest = hosts.nodes.filter((node) => node !== away);
-      // A learner never campaigns: once it is back, nobody but its leader can begin to speak.
+      // A learner never campaigns, so after it returns only the leader can initiate contact.
       const isLearner = away !== leader && prng.chance(0.5);
       if (isLearner) {
         this.changeMembers({ demote: [away.id] });
@@ -290,7 +291,7 @@ export class GroupChaos {
       hosts.peers.isolate(away.id);
       const isLed = (): boolean => rest.some((node) => node.replica(GROUP).serves);
       this.demand(isLed, 'a group whose leader died is led again');
-      // Those who are left may write, and sleep over it.
+      // The remaining nodes may write and then quiesce.
       if (prng.chance(0.7)) {
         const writer = this.connections.find((_, i) => hosts.node((i % NODES) + 1).replica(GROUP).serves);
         writer?.set(prng.pick(KEYS), 0);
@@ -320,7 +321,7 @@ export class GroupChaos {
     this.hosts.world.run(this.prng.below(3 * ELECTION_MS));
   }
 
-  /** Within bounded time without faults. */
+  /** Requires the condition to become true within a bounded time without faults. */
   private demand(holds: () => boolean, rule: string): void {
     const { world } = this.hosts;
     const endMs = world.loop.now() + PATIENCE_MS;

@@ -151,7 +151,7 @@ export class TestHosts {
   readonly raftOptions: Partial<RaftOptions>;
   flushMs: (node: number) => number = () => 2;
   freeBytes: (node: number) => number = () => Infinity;
-  /** What the others hear: a higher one is a node that was started again. */
+  /** The boot number that peers see. A higher number means that the node restarted. */
   bootNumber: (node: number) => number = () => 1;
   /** Nodes that say that they are stopping. */
   readonly stopping = new Set<number>();
@@ -198,7 +198,7 @@ export class TestHosts {
     return this;
   }
 
-  /** Waits for a leader that serves; of several (one may not know yet) the one with the highest term. */
+  /** Waits for a serving leader. If there are several, returns the one with the highest term. */
   leader(group: GroupId, except: number = 0): TestNode {
     const serving = (): TestNode[] =>
       this.nodes.filter((node) => node.id !== except && node.host.replica(group)?.serves === true);
@@ -206,7 +206,7 @@ export class TestHosts {
     return serving().sort((a, b) => b.replica(group).raft.term - a.replica(group).raft.term)[0] as TestNode;
   }
 
-  /** Whether all replicas of the group applied the same, and hold the same. */
+  /** Whether all of the group's replicas have the same applied index and state. */
   agree(group: GroupId): boolean {
     const first = this.node(1).replica(group);
     return this.nodes.every((node) => {

@@ -1,4 +1,6 @@
-/** Nodes wired in memory: frames arrive after a while, in order; links can be cut, and refuse what has no room. */
+/**
+ * An in-memory network. Frames arrive in order after a delay. Links can be cut, and reject frames when they are full.
+ */
 import type { NodeId } from '../../../src/base/index.js';
 import {
   COPIED_FRAME_BYTES_MAX,
@@ -23,9 +25,9 @@ export class MemoryPeers {
   private readonly cuts = new Map<string, number>();
   private readonly down = new Set<string>();
   readonly frames: SentFrame[] = [];
-  /** Keeps frames back for as long as it returns false; they arrive in order all the same. */
+  /** Each frame's delay. Frames still arrive in order. */
   latencyMs: (from: NodeId, to: NodeId, channel: PeerChannel) => number = () => 1;
-  /** One direction of a link that is otherwise there: the sender is told that it has none. */
+  /** Disables one direction of a link. The sender sees it as disconnected. */
   isMute: (from: NodeId, to: NodeId) => boolean = () => false;
   /** Nodes that take nothing from others until `drain`: their links are full. */
   private readonly full = new Set<NodeId>();
@@ -84,7 +86,7 @@ export class MemoryPeers {
     this.full.add(node);
   }
 
-  /** They have room again, and who sends there hears of it. */
+  /** Frees the links' capacity and notifies the senders. */
   drain(node: NodeId): void {
     this.full.delete(node);
     for (const [other, handlers] of this.handlers) {
@@ -92,7 +94,7 @@ export class MemoryPeers {
     }
   }
 
-  /** The links between two nodes go down: what is in flight is lost, and both sides hear of it. */
+  /** Takes down the links between two nodes. Frames in flight are lost, and both sides are notified. */
   cut(a: NodeId, b: NodeId): void {
     const pair = pairOf(a, b);
     this.down.add(pair);

@@ -1,6 +1,6 @@
 /**
- * One real replica (real core, real state machine) on a host that does nothing by itself: a test takes the turns,
- * and says when a write became durable.
+ * One real replica (Raft core and state machine) on a manual host. The test runs each turn and decides when writes
+ * become durable.
  */
 import { MetricsRegistry } from '../../../src/base/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
@@ -25,7 +25,7 @@ interface Waiting {
   readonly messages: readonly Message[];
 }
 
-/** A host whose turns are the test's. */
+/** A host whose turns are driven by the test. */
 export class ManualHost implements ReplicaHost {
   readonly nodeId = 1;
   readonly clock;
@@ -40,7 +40,7 @@ export class ManualHost implements ReplicaHost {
   readonly sent: Message[] = [];
   readonly bulk: BulkFrame[] = [];
   readonly roles: RoleChange[] = [];
-  /** Versions that came into force, and those that said that the replica is no member. */
+  /** Configuration versions that took effect, and those that excluded this replica. */
   readonly configurations: number[] = [];
   readonly removals: number[] = [];
   suspects = 0;

@@ -1,7 +1,7 @@
 /**
- * Stand-ins for storage, in memory: what was appended is there at once, a flush takes its time. They keep the rules
- * of src/storage/api.ts (one write in flight, completions from the event loop) and fail a test that breaks them.
- * Nothing here crashes or loses anything: that is the simulator's business.
+ * In-memory storage fakes: appends are visible immediately, and flushes take time. They follow the rules of
+ * src/storage/api.ts (one write in flight, completions from the event loop) and fail a test that breaks them. Crashes
+ * and data loss are left to the simulator.
  */
 import { ByteReader, ByteWriter, concatBytes, encodeUtf8 } from '../../../src/base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../../../src/ports/index.js';

@@ -23,7 +23,7 @@ export class LoopWorld {
     this.entropy = new SeededEntropy(this.prng.stream('entropy'));
   }
 
-  /** Another node's clock; its wall clock is off by so much, and both run at this rate. */
+  /** A clock for another node, with the given wall clock offset and rate. */
   nodeClock(wallOffsetMs = 0, rate = 1): NodeClock {
     const clock = new NodeClock(this.loop, rate, 1000 * ++this.clocks);
     clock.wallOffsetMs = wallOffsetMs;
@@ -34,7 +34,7 @@ export class LoopWorld {
     return new NodeTimers(this.loop, this.loop.owner(), clock, 'timer');
   }
 
-  /** Lets so much time pass, and everything happen that is due in it. */
+  /** Advances time and runs everything that becomes due. */
   run(ms: number): void {
     this.loop.runUntil(this.loop.now() + ms);
   }

@@ -1,4 +1,4 @@
-/** Passes TCP connections on to one address until it is closed: then all of them are lost at once, as by a dead process. */
+/** A TCP proxy to one address. Closing it drops all connections at once, as if the process had died. */
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 
 export class BreakableProxy {

@@ -1,4 +1,4 @@
-/** What tests read off a live node from outside: the memory of its process, and its figures. */
+/** Reads a running node's memory usage and metrics. */
 import { readFileSync } from 'node:fs';
 
 import {
@@ -11,7 +11,7 @@ import {
 
 const KIB = 1024;
 
-/** A cluster of one that founded itself and serves. */
+/** Starts a single-node cluster and waits until it serves requests. */
 export async function startSingle(
   sandbox: Sandbox,
   extra: readonly string[] = [],
@@ -36,7 +36,7 @@ export function residentBytes(node: ServerNode): number {
   return memoryLine(node, 'VmRSS');
 }
 
-/** The most that it ever was. */
+/** Peak resident memory in bytes. */
 export function peakResidentBytes(node: ServerNode): number {
   return memoryLine(node, 'VmHWM');
 }

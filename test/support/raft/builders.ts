@@ -167,7 +167,7 @@ export function makeCandidate(
   return raft;
 }
 
-/** Replica 1 leading a term of its own; its empty entry is durable at home and sent, and acknowledged by nobody. */
+/** Replica 1 as the leader of a new term. Its empty entry is durable locally and sent, but not yet acknowledged. */
 export function makeLeader(
   voters: readonly number[] = [1, 2, 3],
   entries: readonly Entry[] = [],

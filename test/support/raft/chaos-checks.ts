@@ -1,35 +1,34 @@
 /**
- * What must hold of every replica's log, commit index and role after every step of a random schedule (Raft paper,
- * figure 3), judged from their disks and from what was ever committed. What they say to each other is judged by
- * chaos-messages.ts.
+ * Checks the invariants of every replica's log, commit index and role after each step of a random schedule (Raft paper,
+ * figure 3), using their disks and the history of commits. chaos-messages.ts checks the messages.
  */
 import type { Configuration, Entry, Raft, Ready } from '../../../src/raft/index.js';
 import type { RaftCluster, TestReplica } from './cluster.js';
 import { RaftViolation } from './violation.js';
 
 interface PendingRead {
-  /** What was committed anywhere when the read came: it must see all of it. */
+  /** The highest index committed anywhere when the read arrived. The read must see it. */
   readonly committed: number;
 }
 
 export class ChaosChecks {
   committedMax = 0;
   readonly counts = { elections: 0, confirmed: 0, aborted: 0, installs: 0, applied: 0, leased: 0 };
-  /** By index: the terms of entries that some replica called committed, and the term it was in. */
+  /** By index: the term of each committed entry, and the committing replica's term. */
   readonly committedTerms: ({ readonly term: number; readonly at: number } | undefined)[] = [];
-  /** By term: the life of a replica that leads it. A replica that was started again is another leader. */
+  /** The leader instance of each term. A restarted replica counts as a different leader. */
   private readonly leaders = new Map<number, Raft>();
   private readonly entries = new Map<string, { text: string; previousTerm: number }>();
   private readonly committed: Entry[] = [];
   private readonly commits = new Map<TestReplica, { raft: unknown; commit: number; term: number }>();
   private readonly reads = new Map<number, PendingRead>();
-  /** Configurations that were in force in this step: which of them a decision in it was made under is not known. */
+  /** The configurations that were active during this step. A decision may have used any of them. */
   private readonly inForce = new Map<TestReplica, Configuration[]>();
 
   constructor(
     private readonly seed: number,
     private readonly cluster: RaftCluster,
-    /** Their disks lost something: what they once held or gave is taken on trust. */
+    /** Replicas whose disks lost data. Their earlier entries and votes can't be verified. */
     private readonly suspects: ReadonlySet<number>,
   ) {}
 
@@ -74,14 +73,14 @@ export class ChaosChecks {
     }
   }
 
-  /** Its clock stands still: nobody repeats what gets lost, and nobody is missed. */
+  /** A quiesced replica doesn't tick, so it neither retransmits nor detects failures. */
   private checkSleeper(raft: Raft): void {
     const isIdle = raft.leader !== 0 && raft.commit === raft.lastIndex;
     const what = `${raft.role} ${raft.id} sleeps under ${raft.leader} at commit ${raft.commit} of ${raft.lastIndex}`;
     this.demand('who sleeps has nothing to do', isIdle, what);
   }
 
-  /** Whether under one of the configurations that may have been in force every majority of it consists of these. */
+  /** Requires these replicas to form all needed majorities in at least one configuration that may have been active. */
   private demandMajorities(
     rule: string,
     replica: TestReplica,
@@ -105,10 +104,10 @@ export class ChaosChecks {
     const raft = replica.live;
     const hasVoted = (id: number): boolean => {
       const voter = this.cluster.replicas.get(id);
-      // Who was removed may have voted before that.
+      // A removed replica may have voted before its removal.
       if (voter === undefined || this.suspects.has(id)) return true;
       const { term, vote } = voter.disk.hardState;
-      // Who went on to a later term gave its vote before that, and votes in this one no more.
+      // A replica in a later term voted before it advanced, and can't vote in this term again.
       return term > raft.term || (term === raft.term && vote === raft.id);
     };
     const what = `${raft.id} leads term ${raft.term} by votes on the disks of`;
@@ -142,14 +141,15 @@ export class ChaosChecks {
     this.counts.elections++;
     for (let index = raft.status().firstIndex; index < this.committedTerms.length; index++) {
       const known = this.committedTerms[index];
-      // One elected late into an older term than it was committed in may lack it: it commits nothing any more.
+      // A leader elected late, in a term before the entry was committed, may lack it. That leader can't commit
+      // anything.
       if (known === undefined || raft.term <= known.at) continue;
       const lacks = `leader ${raft.id} of term ${raft.term} lacks committed ${index}@${known.term}`;
       this.demand('leader completeness', raft.termAt(index) === known.term, lacks);
     }
   }
 
-  /** What any replica calls committed, applied or not, is committed for ever. */
+  /** An entry that any replica considers committed must stay committed, whether or not it was applied. */
   private checkCommitted(replica: TestReplica, from: number): void {
     const raft = replica.live;
     if (raft.role === 'leader' && raft.commit >= from) this.checkDurable(replica);
@@ -200,7 +200,7 @@ export class ChaosChecks {
     }
   }
 
-  /** Returns whether nobody applied it before. */
+  /** Returns true if this is the first replica to apply the entry. */
   checkApplied(replica: TestReplica, entry: Entry): boolean {
     this.inForce.get(replica)?.push(replica.live.configuration);
     const known = this.committed[entry.index - 1];

@@ -1,7 +1,7 @@
 /**
- * Membership under chaos: a leader's random changes, fresh replicas that are born when the log names them, and removed
- * ones that live on (the worst they can do) until a majority of the new configuration has it durably, as their node
- * would have it confirmed.
+ * Random membership changes for chaos runs. New replicas are created when the log names them. Removed replicas keep
+ * running (the worst case) until a majority of the new configuration has stored it durably, which is when their node
+ * would get confirmation.
  */
 import type { Prng } from '../../../src/base/index.js';
 import {
@@ -16,7 +16,7 @@ import {
 import type { ChaosChecks } from './chaos-checks.js';
 import type { RaftCluster, TestReplica } from './cluster.js';
 
-/** Members of one group: more tell nothing new. */
+/** Larger groups wouldn't cover any new cases. */
 const MEMBERS_MAX = 6;
 /** Ids that a run may use up. */
 const IDS_MAX = 24;
@@ -26,7 +26,7 @@ export class ChaosMembers {
   private readonly seenJoint = new Set<number>();
   /** Accepted by a leader, by index and term of the entry. */
   private readonly accepted = new Map<string, MembershipChange>();
-  /** Of configurations that took effect. */
+  /** Members of every configuration that took effect. */
   private readonly everMembers = new Set<number>();
 
   constructor(
@@ -37,7 +37,7 @@ export class ChaosMembers {
     for (const id of membersOf(cluster.configuration)) this.everMembers.add(id);
   }
 
-  /** Whoever believes to lead proposes something. */
+  /** A replica that considers itself the leader proposes a change. */
   change(): void {
     for (const { raft } of [...this.cluster.replicas.values()]) {
       if (raft?.role !== 'leader') continue;
@@ -48,7 +48,7 @@ export class ChaosMembers {
         this.counts.changes++;
         this.accepted.set(`${result.index}@${result.term}`, change);
         for (const { replica } of change.addLearners ?? []) {
-          // Its node creates it when a leader speaks to it; here it is there, and knows nothing.
+          // A real node creates the replica when a leader contacts it. Here it is created right away, with empty state.
           if (!this.cluster.replicas.has(replica)) this.cluster.create(replica);
         }
       }
@@ -56,8 +56,8 @@ export class ChaosMembers {
   }
 
   /**
-   * The first replica applied this entry. A change that was accepted takes effect, whole, and names no newcomer by an
-   * id that was in use before: what an old one may still say would be taken for the newcomer's word.
+   * Called when the first replica applies this entry. An accepted change must take effect completely and must not reuse
+   * a replica id, because the old replica's messages would be attributed to the new one.
    */
   checkApplied({ live: raft }: TestReplica, { index, term, kind }: Entry): void {
     if (kind !== EntryKind.configuration) return;
@@ -83,7 +83,7 @@ export class ChaosMembers {
     for (const id of membersOf(configuration)) this.everMembers.add(id);
   }
 
-  /** The newest configuration that is in force anywhere. */
+  /** The newest configuration that is active on any replica. */
   newest(): Configuration {
     let newest = this.cluster.configuration;
     for (const { disk } of this.cluster.replicas.values()) {
@@ -92,7 +92,7 @@ export class ChaosMembers {
     return newest;
   }
 
-  /** What a node does that group 0 confirmed the removal to. */
+  /** Destroys removed replicas, as a node does once the meta group confirms the removal. */
   destroyRemoved(): void {
     const newest = this.newest();
     if (isJoint(newest)) this.noteJoint(newest.version);
@@ -127,7 +127,7 @@ export class ChaosMembers {
     return {
       expectedVersion: prng.chance(0.05) ? version + 1 : version,
       addLearners: Array.from({ length: adds }, (_, i) => {
-        // Now and then an id that was used: whoever plans may have forgotten.
+        // Occasionally reuse an id, as a faulty planner might.
         const replica = prng.chance(0.1) ? prng.between(1, highestId) : highestId + 1 + i;
         return { replica, node: replica };
       }),

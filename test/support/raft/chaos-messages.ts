@@ -1,7 +1,7 @@
 /**
- * What must hold of the messages of a random schedule: an acknowledgement is true and stays true for its term, nobody
- * promises anything in an older term than one it promised in (whatever its disk forgot), who asked for prevotes has
- * what was committed when it asked, strangers move nothing, and a leader is heard by those it leads.
+ * Checks the message invariants of a random schedule. An acknowledgment is true and stays true for its term. No replica
+ * acknowledges or votes in an older term than before, even after disk loss. A prevote candidate has everything that was
+ * committed when it asked. Non-members have no effect, and followers accept their leader's messages.
  */
 import { isMember, type Message, type Ready } from '../../../src/raft/index.js';
 import type { ChaosChecks } from './chaos-checks.js';
@@ -10,7 +10,7 @@ import type { RaftCluster, TestReplica } from './cluster.js';
 interface Acknowledged {
   readonly term: number;
   readonly index: number;
-  /** Of the entry at `index`. */
+  /** The term of the entry at `index`. */
   readonly entryTerm: number;
 }
 
@@ -39,7 +39,7 @@ export class ChaosTalk {
     }
   }
 
-  /** A Ready was handed out: its `messages` are on their way. */
+  /** Called when a Ready is handed out and its `messages` are sent. */
   checkReady(replica: TestReplica, ready: Ready): void {
     if (this.membersChange || !replica.options.preVote) return;
     for (const message of ready.messages) {
@@ -53,7 +53,7 @@ export class ChaosTalk {
     }
   }
 
-  /** A Ready is durable, and what waited for that is on its way. */
+  /** Called when a Ready is durable and the messages that waited for it are sent. */
   checkPersisted(replica: TestReplica, ready: Ready): void {
     for (const message of ready.messagesAfterPersist) {
       const isVote = message.type === 'vote_response' && message.granted && !message.pre;
@@ -86,7 +86,7 @@ export class ChaosTalk {
     this.acknowledged.set(raft.id, { term, index, entryTerm });
   }
 
-  /** Delivers by `step`, which returns whether it arrived, and looks at what that did. */
+  /** Delivers the message with `step`, which returns whether it arrived, and checks the effect. */
   watch(message: Message, step: () => boolean): void {
     const receiver = this.cluster.replicas.get(message.to);
     if (!receiver?.raft) {
@@ -113,7 +113,9 @@ export class ChaosTalk {
     this.checkStillThere(receiver);
   }
 
-  /** A message of a leader that leads still, to one of its members, from one that knows no less of the members. */
+  /**
+   * True for a message from a current leader to one of its members, if the sender's configuration is at least as new.
+   */
   private mustHear({ live: raft }: TestReplica, message: Message): boolean {
     if (message.type !== 'append' && message.type !== 'heartbeat') return false;
     const sender = this.cluster.replicas.get(message.from)?.raft ?? null;
@@ -122,7 +124,7 @@ export class ChaosTalk {
     return isMember(sender.configuration, raft.id) && isMember(sender.configuration, sender.id);
   }
 
-  /** Within a term a log only grows behind what was acknowledged in it. */
+  /** Within a term, acknowledged entries must stay in the log. */
   private checkStillThere({ live: raft }: TestReplica): void {
     const known = this.acknowledged.get(raft.id);
     if (known === undefined || known.term !== raft.term || this.suspects.has(raft.id)) return;

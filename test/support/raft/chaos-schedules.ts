@@ -1,23 +1,23 @@
 /**
- * What the random schedules of chaos.ts are rich in: how often each action is drawn. Some bugs take an order of
- * events that a bit of everything hardly ever meets; each of these brings one kind about all the time.
+ * The action weights for the random schedules of chaos.ts. Some bugs need an event order that a uniform mix rarely
+ * produces, so each profile makes one kind of order common.
  */
 import type { Prng } from '../../../src/base/index.js';
 
 /**
- *  all         a bit of everything; some kinds of trouble are off in some runs
- *  elections   hardly anything but campaigns, crashes and slow disks, where votes get lost
- *  members     members come and go while the group mostly works
- *  votes       elections and nothing else, and few messages on the way, so that candidates of one term meet
- *  majorities  bare majorities that change: leaders whose entries reached only a few, and old ones that go on (figure 8)
- *  reads       the same at a slower pace, so that leaders which others deposed had work to do, and are asked
- *  slow        majorities with disks that stand still for a while
- *  power       slow disks, and replicas that lose power with all that was not durable; few messages are lost, many come late
- *  snapshots   reads with logs that are cut short, and snapshots that come twice and late
- *  prevotes    reads with prevotes, and nobody so sure of its leader that it would not be asked
- *  leases      reads at a slow pace under long leases, with processes that stand still
+ *  all         a mix of everything; some fault types are disabled in some runs
+ *  elections   mostly campaigns, crashes and slow disks, where votes get lost
+ *  members     membership changes while the group is mostly available
+ *  votes       only elections, with few messages in flight, so that candidates of the same term meet
+ *  majorities  shifting bare majorities: partly replicated entries, and old leaders that keep running (figure 8)
+ *  reads       the same at a slower pace, so that deposed leaders have committed entries and receive reads
+ *  slow        majorities with disks that stall for a while
+ *  power       slow disks, and power loss that drops unsynced writes; few messages are lost, many are late
+ *  snapshots   reads with truncated logs, and duplicate or late snapshots
+ *  prevotes    reads with prevotes, which replicas consider even while they have a leader
+ *  leases      slow-paced reads under long leases, with paused processes
  *  pairs       members under long leases, in groups of two or three whose logs are slow to read
- *  suspects    reads with disks of a minority that lose what they had, and replicas that are told so
+ *  suspects    reads where a minority of disks lose data, and their replicas are marked suspect
  */
 export type ChaosProfile =
   | 'all'
@@ -134,7 +134,7 @@ export function scheduleOf(profile: ChaosProfile, chaos: ChaosActions, options: 
       return [
         ...majorities(chaos, 3).map(({ weight, act }) => ({ weight: 5 * weight, act })),
         { weight: 20, act: (id) => chaos.remember(id) },
-        // Seldom: only a few replicas may lose anything, and then the moment for more is gone.
+        // Rare, because only a few replicas may lose data in one run.
         { weight: 1, act: (id) => chaos.loseDisk(id) },
         { weight: 50, act: () => chaos.loseVote() },
         { weight: 5, act: (id) => chaos.crash(id) },
@@ -149,7 +149,7 @@ function mixed(chaos: ChaosActions, options: Prng, profile: ChaosProfile): Sched
   const changes = profile === 'members' || isPairs ? 1 : 0;
   // Members change only while the group mostly works.
   const factors = changes > 0 ? [0, 0, 0, 1] : [0, 1, 1, 4];
-  // Some kinds of trouble are switched off altogether in some runs: else they hide each other.
+  // Some runs disable some fault types completely, because faults can mask each other.
   const weigh = (weight: number): number => weight * options.pick(factors);
   return [
     { weight: 30, act: (id) => chaos.tick(id) },

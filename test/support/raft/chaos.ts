@@ -1,7 +1,7 @@
 /**
- * A cluster under a random schedule: ticks, lost, doubled and reordered messages, slow disks, crashes that lose what
- * was not persisted, cut links, compaction, snapshots, transfers, changes of members. After every step the promises of Raft are checked
- * (paper, figure 3), and that reads are linearizable. `heal` then demands that the cluster comes back to work.
+ * Runs a cluster under a random schedule: ticks, lost, duplicated and reordered messages, slow disks, crashes that lose
+ * unpersisted data, cut links, compaction, snapshots, transfers and membership changes. Raft's guarantees (paper,
+ * figure 3) and read linearizability are checked after every step. `heal` then requires the cluster to recover.
  */
 import { Prng, encodeUtf8 } from '../../../src/base/index.js';
 import { isJoint, membersOf, type Message, type Raft, type RaftOptions } from '../../../src/raft/index.js';
@@ -20,7 +20,10 @@ const PROMISE_STEPS_LONG = 3000;
 const HEALING_TICK_STEPS = 25;
 /** In ticks without faults, several election time-outs: for a follower that has to be sent a snapshot first, too. */
 const READY_TICKS_MAX = 60;
-/** Messages in flight, drawn anew for a run: with many all news is old, with few what was sent meets what it is about. */
+/**
+ * The limit on messages in flight, chosen per run. A high limit makes most messages stale, and a low limit keeps them
+ * current.
+ */
 const NETWORK_MAX = [12, 25, 60, 300];
 const NETWORK_MAX_VOTES = 12;
 
@@ -36,7 +39,7 @@ export class RaftChaos {
   private nextContext = 1;
   private proposals = 0;
   private nowMs = 0;
-  /** A process that stands still: its clock goes on, and nothing else. */
+  /** A paused process. Only its clock keeps running. */
   private asleep = 0;
   private asleepUntilMs = 0;
   /** By candidate: its last requests for votes. */
@@ -120,7 +123,7 @@ export class RaftChaos {
     this.weightTotal = this.weights.reduce((sum, one) => sum + one.weight, 0);
   }
 
-  /** How often the rarer things happened, so that a test can tell that they did. */
+  /** Counts rare events, so that a test can check that they happened. */
   get counts(): ChaosChecks['counts'] & { crashes: number; sleeps: number } {
     return { ...this.checks.counts, crashes: this.crashes, sleeps: this.sleeps };
   }
@@ -148,7 +151,7 @@ export class RaftChaos {
     }
   }
 
-  /** Faults end; the cluster must elect a leader and bring a new entry to everybody. */
+  /** Ends all faults. The cluster must elect a leader and replicate a new entry to every replica. */
   heal(): void {
     const { cluster } = this;
     cluster.heal();
@@ -158,7 +161,7 @@ export class RaftChaos {
       replica.slow = false;
       replica.holdFetches = false;
       if (replica.raft === null) replica.start();
-      // What hosts do when they hear of each other again.
+      // Hosts do this when they reconnect.
       replica.live.wake(this.prng.chance(0.5));
       cluster.persist(id);
       cluster.releaseFetches(id);
@@ -197,7 +200,7 @@ export class RaftChaos {
 
   // What may happen: the actions of schedules (chaos-schedules.ts).
 
-  /** A snapshot as the leader might have sent it some time ago: nobody waits for it any more. */
+  /** Delivers a stale snapshot that no replica is waiting for. */
   lateSnapshot(id: number): void {
     const { cluster } = this;
     if (cluster.at(id).raft?.role !== 'leader' || cluster.at(id).applied.length === 0) return;
@@ -205,12 +208,12 @@ export class RaftChaos {
     if (to !== id) cluster.network.push(cluster.snapshotMessage(id, to));
   }
 
-  /** Its last requests for votes come again, long after: by an answer an old candidate learns of a new term. */
+  /** Redelivers the replica's last vote requests much later. A response can reveal a new term to an old candidate. */
   lateVotes(id: number): void {
     this.cluster.network.push(...(this.lastVotes.get(id) ?? []));
   }
 
-  /** Who leads under a lease stands still while somebody else campaigns, and all hear each other. */
+  /** Pauses a leader that holds a lease while another replica campaigns, with all links up. */
   oversleep(): void {
     const live = [...this.cluster.replicas.values()].flatMap(({ raft }) => raft ?? []);
     const lessor = live.find((raft) => raft.leaseUntilMs > this.nowMs);
@@ -219,7 +222,7 @@ export class RaftChaos {
     this.cluster.heal();
   }
 
-  /** A voter's disk forgets the term that made a new leader, and it meets the old one, which still leads. */
+  /** A voter's disk loses the term that elected a new leader, and the voter then meets the old leader. */
   loseVote(): void {
     const { cluster } = this;
     const leaders = cluster.ids().filter((id) => cluster.at(id).raft?.role === 'leader');
@@ -246,7 +249,7 @@ export class RaftChaos {
     if (raft === null || id === this.asleep) return;
     const wasAsleep = raft.quiesced;
     raft.tick(!this.prng.chance(0.1));
-    // Hosts are wrong about who is gone: that may cost time, never more.
+    // Hosts may be wrong about which nodes are down. That may cause delays, but must not affect safety.
     if (this.prng.chance(0.9)) raft.quiesce(() => this.prng.chance(0.2));
     if (raft.quiesced && !wasAsleep) this.sleeps++;
   }
@@ -260,7 +263,7 @@ export class RaftChaos {
     this.cluster.at(id).raft?.wake(this.prng.chance(0.5));
   }
 
-  /** The process stands still for a while. */
+  /** Pauses the process for a while. */
   fallAsleep(id: number): void {
     if (this.asleep !== 0) return;
     this.asleep = id;
@@ -322,7 +325,7 @@ export class RaftChaos {
     this.cluster.at(id).raft?.onUnreachable(this.anyId());
   }
 
-  /** Asks a leader that was deposed and has not heard of it, once: others have committed more since. */
+  /** Sends one read to a leader that was deposed without noticing, after other replicas have committed more. */
   readOld(): void {
     for (const { raft } of this.cluster.replicas.values()) {
       if (raft?.role !== 'leader' || raft.commit >= this.checks.committedMax || this.askedOld.has(raft.term))
@@ -340,14 +343,14 @@ export class RaftChaos {
     this.cluster.crash(id, this.prng.below(replica.unsaved.length + 1));
   }
 
-  /** Power comes back at once; nothing is there that was not durable. */
+  /** Cuts and immediately restores power. Everything that wasn't durable is lost. */
   losePower(id: number): void {
     this.crashes++;
     this.cluster.crash(id);
     this.cluster.at(id).start();
   }
 
-  /** A follower campaigns whose disk has its term, and not yet all of its log. */
+  /** Starts a campaign on a follower that has persisted its term but not all of its log. */
   campaignUnsaved(): void {
     for (const { raft, disk, unsaved } of this.cluster.replicas.values()) {
       if (raft?.role !== 'follower' || disk.hardState.term !== raft.term) continue;
@@ -357,7 +360,9 @@ export class RaftChaos {
     }
   }
 
-  /** Who campaigned loses power before its vote is durable, and campaigns again while the first answers are on their way. */
+  /**
+   * A candidate loses power before its vote is durable, and campaigns again while the first responses are in flight.
+   */
   losePowerCampaigning(): void {
     for (const [id, { raft, disk }] of this.cluster.replicas) {
       if (raft === null || disk.hardState.term >= raft.term) continue;
@@ -372,12 +377,12 @@ export class RaftChaos {
     this.cluster.at(id).raft?.campaign();
   }
 
-  /** It is told that the leader's process has ended, which may be wrong. */
+  /** Notifies the replica, possibly wrongly, that the leader's process has exited. */
   loseLeader(id: number): void {
     this.cluster.at(id).raft?.loseLeader(this.prng.between(1, 6));
   }
 
-  /** A bare majority, drawn anew, hears each other, and nobody else. */
+  /** Picks a new bare majority and isolates it from the other replicas. */
   regroup(): void {
     const { cluster } = this;
     const ids = cluster.ids();
@@ -390,7 +395,7 @@ export class RaftChaos {
     if (!this.suspects.has(id)) this.oldDisks.set(id, { ...this.cluster.at(id).disk });
   }
 
-  /** The disk is what it was some time ago, and the replica is told that it may lack something: for ever. */
+  /** Rolls the disk back to an earlier state, and permanently marks the replica as suspect. */
   loseDisk(id: number): void {
     const old = this.oldDisks.get(id);
     const { voters } = this.cluster.configuration;
@@ -444,7 +449,7 @@ export class RaftChaos {
   }
 }
 
-/** Losing one of few is the end; figure 8 needs room for majorities that share one replica. */
+/** A small group can't survive losing a replica, and figure 8 needs majorities that overlap in one replica. */
 function votersOf(profile: ChaosProfile, drawn: number): number {
   switch (profile) {
     case 'majorities':

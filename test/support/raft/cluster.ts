@@ -43,7 +43,7 @@ export class TestReplica {
   holdFetches = false;
   heldFetches: { id: number; lo: number; hi: number }[] = [];
   snapshotsWanted: number[] = [];
-  /** The newest configuration that this replica was told it is no member of. */
+  /** The newest configuration version known to exclude this replica. */
   removedFromVersion = 0;
 
   constructor(
@@ -197,7 +197,7 @@ export class RaftCluster {
     replica.crash();
   }
 
-  /** Delivers one message, unless its way is cut or its receiver down; returns whether it arrived. */
+  /** Delivers one message unless its link is cut or its receiver is down. Returns whether it arrived. */
   deliver(message: Message): boolean {
     const replica = this.replicas.get(message.to);
     if (!replica?.raft || this.cuts.has(`${message.from}>${message.to}`)) return false;
@@ -267,7 +267,7 @@ export class RaftCluster {
   }
 
   snapshotMessage(from: number, to: number, snapshot = this.snapshotOf(from)): Message {
-    // As hosts have it: of the sender they know no more than what the offer bears.
+    // Like a real host, use only the sender information that the offer carries.
     const configurationVersion = snapshot.configuration.version;
     return { type: 'snapshot', from, to, term: this.raft(from).term, configurationVersion, snapshot };
   }

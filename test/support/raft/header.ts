@@ -1,4 +1,4 @@
-/** The header of a Raft frame, as a node sends it that has nothing special to tell. */
+/** Builds a Raft frame header with default values. */
 import type { RaftFrameHeader } from '../../../src/codec/index.js';
 
 export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: number }): RaftFrameHeader {

@@ -1,4 +1,4 @@
-/** What a checker of the consensus core says: a promise of Raft was broken; `rule` names it. */
+/** The error that a checker throws when a Raft guarantee is violated. `rule` names the guarantee. */
 export class RaftViolation extends Error {
   override readonly name = 'RaftViolation';
 

@@ -1,7 +1,4 @@
-/**
- * What a source file brings along when it is loaded. The graph is walked through the sources; imports of types alone are
- * left out, since nothing of them is left at run time.
- */
+/** Finds a source file's transitive imports. Type-only imports are ignored, because they don't exist at run time. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';

@@ -1,6 +1,6 @@
 /**
- * The tests in `test/libraries`, which run libraries that use Redis. These are packages of their own, so that whoever
- * changes the program need not install them: `npm run test:libraries` does.
+ * The tests in `test/libraries`, which run libraries that use Redis. The libraries are installed separately by `npm run
+ * test:libraries`, so most contributors don't need them.
  */
 import { existsSync } from 'node:fs';
 

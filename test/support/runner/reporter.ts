@@ -65,7 +65,7 @@ export class SummaryReporter implements Reporter {
   }
 
   private addFailure(where: string, error: SerializedError): void {
-    // A time-out's stack doesn't bear its message, so the frames are taken alone.
+    // A timeout's stack doesn't include its message, so only the frames are used.
     const frames = withSourcePositions(error.stack ?? '')
       .split('\n')
       .filter((line) => /^\s+at /.test(line));
