@@ -16,7 +16,7 @@ const EXTERNAL = /^[a-z]+:/;
 
 /** The paths of all pages, from `root`. */
 export function listPages(root: string): string[] {
-  const nested = ['docs', 'examples', 'packages', 'deploy'].flatMap((directory) =>
+  const nested = ['docs', 'examples', 'packages', 'proto', 'deploy'].flatMap((directory) =>
     readdirSync(path.join(root, directory), { recursive: true, encoding: 'utf8' }).map(
       (name) => `${directory}/${name.replaceAll(path.sep, '/')}`,
     ),

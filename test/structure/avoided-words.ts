@@ -68,3 +68,44 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   'of whom': { instead: 'the name of the node, replica or client', forbiddenIn: COMMENTS },
   'what is owed': { instead: 'the replies that were not sent yet', forbiddenIn: COMMENTS },
 };
+
+/**
+ * Stilted phrases and British spellings, each with its replacement. `plain-english.test.ts` looks for them in the docs, and in the
+ * messages and comments of shipped code.
+ */
+export const AVOIDED_PHRASES: Readonly<Record<string, string>> = {
+  'all the same': 'anyway, or still',
+  anew: 'again, or from scratch',
+  'as things stand': 'in the current state',
+  'at hand': 'current',
+  'for ever': 'forever',
+  'for good': 'permanently',
+  'for want of': 'because … is missing or full',
+  'found a cluster': 'create a cluster',
+  founding: 'creating, or bootstrap',
+  founds: 'creates',
+  'goes on behind': 'resumes after',
+  'in force': 'in effect, or active',
+  'is no number': "isn't a number",
+  'is no string': "isn't a string",
+  'is taken to': 'is assumed to',
+  mend: 'fix',
+  mends: 'fixes',
+  'orderly stop': 'graceful shutdown',
+  'stand still': 'are paused',
+  'stands still': 'is paused',
+  'stop in order': 'shut down gracefully',
+  'stops in order': 'shuts down gracefully',
+  'to and fro': 'back and forth',
+  'under way': 'in flight, or in progress',
+  'would else': 'would otherwise',
+
+  behaviour: 'behavior',
+  catalogue: 'catalog',
+  colour: 'color',
+  initialised: 'initialized',
+  licence: 'license',
+  neighbour: 'neighbor',
+  neighbours: 'neighbors',
+  recognise: 'recognize',
+};
