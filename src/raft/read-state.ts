@@ -64,7 +64,7 @@ export class ReadRounds {
   private retryDue = false;
   /** The number of waiting reads, whether or not they are in a round. */
   waiting = 0;
-  /** The node whose voter may be a round's only recipient, or 0 to send rounds to all voters. */
+  /** If this node's voter forms a quorum with the leader, rounds may go only to it. 0 means all voters. */
   nearestNode: NodeId = 0;
 
   get lastRound(): number {

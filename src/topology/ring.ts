@@ -93,7 +93,7 @@ export function firstOnRing(ring: Ring, shard: GroupId, accepts: (index: number)
 export class OpenRing {
   private readonly closed = new Set<number>();
 
-  /** `numbers` holds the caller's number for each of the ring's nodes. */
+  /** `numbers[i]` is the number that the caller uses to identify `ring.nodes[i]`. */
   constructor(
     private ring: Ring,
     private numbers: readonly number[],

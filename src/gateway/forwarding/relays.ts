@@ -66,8 +66,8 @@ export class Relays {
   }
 
   /**
-   * Queues a frame. Like `PeerNetwork.send`, returns false if it can't. `batch` is the number for `onUndelivered`, or
-   * 0.
+   * Queues a frame. Like `PeerNetwork.send`, returns false if it can't. `batch` is the batch number that a relay
+   * reports if it can't deliver the frame, or 0 for no report.
    */
   send(to: NodeId, via: NodeId, batch: number, frame: Uint8Array): boolean {
     const { peers, nodeId } = this.deps;

@@ -45,7 +45,7 @@ export const TICKETS_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
 const INBOX_BYTES_MAX = 16 * 1024 * 1024;
 const MESSAGE_OVERHEAD_BYTES = 128;
-/** Limits the tickets added or removed in one event loop turn, by memory size, to a few milliseconds of work. */
+/** The total size of the tickets added or removed in one event loop turn. This takes a few milliseconds. */
 const TURN_BYTES_MAX = 1024 * 1024;
 /** Keeps ranks within the safe integers, whatever a clock or another node reports. */
 const RANK_MAX = 2 ** 53 - 2;

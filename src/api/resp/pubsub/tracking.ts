@@ -119,7 +119,7 @@ export class Tracking implements KeyChangeListener {
     }
   }
 
-  /** If `keysMax` was lowered by more than one turn could trim, later reads remove the remaining keys. */
+  /** After `keysMax` is lowered, one turn may not remove all excess keys. Later reads remove the rest. */
   private get mustTrim(): boolean {
     const { keys, keysMax, budget } = this;
     return keys.isFull || (keysMax > 0 && keys.count > keysMax && !budget.isSpent);

@@ -8,13 +8,13 @@ import { LuaTable, newTable } from '../table.js';
 import { DepthCost, type LuaValue, type Results, type Runtime, type Task } from '../values.js';
 import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from '../library.js';
 
-/** A table that is nested more deeply is packed as nil. This also ends cycles. */
+/** A table that is nested more deeply is packed as nil. This also stops infinite recursion on cyclic tables. */
 const NESTING_MAX = 16;
 const VALUE_STEPS = 3;
-/** For each byte of a number or a length. */
+/** The steps charged for each byte of a number or a length. */
 const NUMBER_BYTE_STEPS = 2;
 
-/** The first byte of a value. The `fix` types hold a small number in it; the others come in sizes that double. */
+/** A value's first byte. `fix` types embed a small number. For sized types, adding 1 to the code doubles the width. */
 const Type = {
   fixMap: 0x80,
   fixArray: 0x90,
@@ -141,7 +141,7 @@ class Unpacker implements FunctionJob {
   private readonly values: LuaValue[] = [];
   private open: Container | null = null;
 
-  /** @param limit The most values to read. Unless it is infinite, the results start with the next offset. */
+  /** @param limit The maximum number of values to read. If it is finite, the first result is the next offset. */
   constructor(
     private readonly runtime: Runtime,
     private readonly text: string,
