@@ -1,4 +1,4 @@
-/** Both kinds of the cache's streams do what the suite says. */
+/** Runs the cache stream suite on the simulated and the real transport. */
 import { afterEach } from 'vitest';
 import { createGrpcClientTransport } from '../../src/adapters/grpc/client-transport.js';
 import { Prng } from '../../src/base/index.js';

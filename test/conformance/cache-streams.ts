@@ -1,4 +1,7 @@
-/** What every pair of `RpcServer` and `ClientTransport` does with streams, simulated and real (cache-streams.test.ts). */
+/**
+ * The conformance suite for streams between an `RpcServer` and a `ClientTransport`, simulated or real
+ * (cache-streams.test.ts).
+ */
 import { afterEach, describe, expect, it } from 'vitest';
 import type {
   CacheHandler,
@@ -16,16 +19,16 @@ export interface CacheStreamWorld extends ConformanceWorld {
   readonly transport: ClientTransport;
   /** An address with port 0. */
   readonly listen: string;
-  /** Where clients reach what listens at `bound`: there, or behind something that the world can break. */
+  /** Returns the address where clients reach the listener at `bound`, either directly or through a breakable proxy. */
   readonly reach: (bound: string) => Promise<string>;
   /**
-   * Every connection is lost, and nobody answers any more, as when the node's process dies. True: nor does the listener,
-   * so that it can't be closed.
+   * Drops every connection and stops responding, as if the node's process had died. Returns true if the listener died
+   * too and can't be closed.
    */
   readonly killServer: () => boolean;
 }
 
-/** The node's side of one stream, as told to its handler. */
+/** The server side of one stream, as its handler sees it. */
 class Served {
   readonly got: Uint8Array[] = [];
   closes = 0;
@@ -115,7 +118,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       close = null;
     });
 
-    it('tells the client once that the other side is there', async () => {
+    it('notifies the client once when the stream is connected', async () => {
       const { caller } = await open();
       expect([caller.opens, caller.got.length, caller.ends.length]).toEqual([1, 0, 0]);
     });
@@ -143,7 +146,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect(there.got[0]).toHaveLength(0);
     });
 
-    it('holds back what comes to a paused stream, and gives it after', async () => {
+    it('buffers messages while a stream is paused, and delivers them when it resumes', async () => {
       const { stream, there } = await open();
       there.onMessage = () => there.stream.pause();
       for (let i = 0; i < 5; i++) stream.write(numbered(i));
@@ -156,7 +159,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect(there.got.map((bytes) => bytes[0])).toEqual([0, 1, 2, 3, 4]);
     });
 
-    it('says when more than the mark waits, and when it does not any more', async () => {
+    it('reports when the buffered bytes rise above the high-water mark and fall below it', async () => {
       const { caller, there } = await open();
       let written = 0;
       while (there.stream.write(numbered(written, HELD_BYTES))) written++;
@@ -176,7 +179,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect(caller.ends[0]?.message).toContain('too much');
     });
 
-    it('tells the node when the client gives up, and the client nothing', async () => {
+    it('notifies only the node when the client cancels', async () => {
       const { caller, stream, there } = await open();
       stream.write(numbered(1));
       await world.until('it came', () => there.got.length === 1);
@@ -187,7 +190,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect([there.closes, caller.got.length, caller.ends.length]).toEqual([1, 0, 0]);
     });
 
-    it('tells the client when it may write again, once for each time that it was full', async () => {
+    it('notifies the client once each time a full stream becomes writable again', async () => {
       const { caller, stream, there } = await open();
       there.stream.pause();
       let written = 1;
@@ -231,7 +234,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect([caller.opens, caller.got.length, later.opens]).toEqual([1, 0, 0]);
     });
 
-    it('ends every stream without a word when the transport is closed', async () => {
+    it('closes every stream without a callback when the transport is closed', async () => {
       const { caller, there } = await open();
       const watcher = new Caller();
       world.transport.watchShardMap(await world.reach(''), watcher.handler);
@@ -254,7 +257,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       expect(caller.got.map((bytes) => bytes[0])).toEqual([7, 8]);
     });
 
-    it('ends as UNAVAILABLE where nobody listens', async () => {
+    it('fails with UNAVAILABLE if nothing is listening', async () => {
       const address = await listen();
       let closed = false;
       close?.(() => (closed = true));

@@ -1,4 +1,4 @@
-/** Both kinds of control calls do what the suite says. */
+/** Runs the control call suite on the simulated and the real transport. */
 import { createGrpcControlClient } from '../../src/adapters/grpc/control-client.js';
 import { grpcServer } from '../support/clients/rpc-handlers.js';
 import { Prng } from '../../src/base/index.js';

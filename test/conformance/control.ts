@@ -1,4 +1,7 @@
-/** What every pair of `RpcServer` and `ControlClient` does with control calls, on the simulated and on the real one (control.test.ts). */
+/**
+ * The conformance suite for control calls between an `RpcServer` and a `ControlClient`, simulated or real
+ * (control.test.ts).
+ */
 import { afterEach, describe, expect, it } from 'vitest';
 import type {
   ControlClient,
@@ -123,7 +126,7 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
       expect([...joined.state]).toEqual([1, 2, 250]);
     });
 
-    it('carries a refusal with its reason and words', async () => {
+    it('carries a rejection with its reason and message', async () => {
       const address = await serve((_method, _request, reply) =>
         reply({ code: 'ALREADY_INITIALISED', message: 'cluster alpha is here' }, null),
       );
@@ -133,13 +136,13 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
       expect(response).toBe(null);
     });
 
-    it('is OUTCOME_UNKNOWN, and a time-out, where a node that was asked does not answer in time', async () => {
+    it('times out with OUTCOME_UNKNOWN if the node does not respond in time', async () => {
       const address = await serve(() => undefined);
       const { failure } = await call(address, 'status', {}, 300);
       expect(failure).toMatchObject({ code: 'OUTCOME_UNKNOWN', isTimeout: true });
     });
 
-    it('is UNAVAILABLE where nobody listens', async () => {
+    it('fails with UNAVAILABLE if nothing is listening', async () => {
       const address = await serve(answering(() => helloAnswer));
       let closed = false;
       close?.(() => (closed = true));

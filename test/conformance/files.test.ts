@@ -35,7 +35,7 @@ describe('files, real', () => {
     }),
   );
 
-  it('other users of the machine can not look into a new folder', async () => {
+  it('a new directory is not accessible to other users', async () => {
     const folder = join(root, 'data');
     expect(await new Promise((resolve) => nodeFiles.makeFolder(folder, resolve))).toBeNull();
     expect(statSync(folder).mode & 0o777).toBe(0o700);

@@ -41,7 +41,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => file.close(done));
   };
 
-  it('writes and reads at offsets, and tells the size', async () => {
+  it('writes and reads at offsets, and reports the size', async () => {
     const host = await makeHost();
     const file = await openFile(host, `${host.folder}/a`, 'create');
     await run(host, (done) => file.write(0, bytes('hello world'), done));
@@ -76,7 +76,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => made.close(done));
   });
 
-  it('needs the folder of a file, and makes folders with their parents', async () => {
+  it('requires the parent directory of a file, and creates directories recursively', async () => {
     const host = await makeHost();
     const deep = `${host.folder}/x/y`;
     await expect(openFile(host, `${deep}/a`, 'create')).rejects.toMatchObject({ code: 'ENOENT' });
@@ -89,7 +89,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => host.files.syncFolder(deep, done));
   });
 
-  it('renames over what is there, and what was open stays readable', async () => {
+  it('renames over an existing file, which stays readable if it was open', async () => {
     const host = await makeHost();
     const [from, to] = [`${host.folder}/from`, `${host.folder}/to`];
     await writeAll(host, to, 'old');
@@ -105,7 +105,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     });
   });
 
-  it('removes, also what is not there', async () => {
+  it('removes files, and ignores missing ones', async () => {
     const host = await makeHost();
     const path = `${host.folder}/a`;
     await writeAll(host, path, 'x');
@@ -124,7 +124,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     expect(text(await readAll(host, path))).toBe('fIRst');
   });
 
-  it('lists folders, and removes one with its files, also if it is not there', async () => {
+  it('lists directories, and removes one with its files or ignores a missing one', async () => {
     const host = await makeHost();
     const list = () => call<string[]>(host, (done) => host.files.list(host.folder, done));
     for (const name of ['x', 'xy']) {
@@ -148,7 +148,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => file.close(done));
   });
 
-  it('tells free and total space', async () => {
+  it('reports free and total space', async () => {
     const host = await makeHost();
     const [free, total] = await host.wait(
       new Promise<[number, number]>((resolve, reject) =>

@@ -1,4 +1,7 @@
-/** What every ordered store must do: run on the simulated one and on LevelDB, so that the fake earns its trust. */
+/**
+ * The conformance suite for ordered stores. It runs on both the simulated store and LevelDB, to show that the fake is
+ * faithful.
+ */
 import { expect, it } from 'vitest';
 import { Prng } from '../../src/base/index.js';
 import type { OpenOrderedStore, OrderedStore, StoreRange, StoreRecord } from '../../src/ports/index.js';
@@ -77,7 +80,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(again);
   });
 
-  it('orders binary keys as unsigned bytes, a prefix before what it begins', async () => {
+  it('orders binary keys as unsigned bytes, with a prefix before longer keys', async () => {
     const host = makeHost();
     const { open, scan, close } = calls(host);
     const store = await open(host.freshPath());
@@ -155,7 +158,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(store);
   });
 
-  it('E67 refuses a second opening by code, and fails every call after close', async () => {
+  it('E67 rejects a second open with an error code, and fails every call after close', async () => {
     const host = makeHost();
     const { open, scan, close } = calls(host);
     const path = host.freshPath();

@@ -1,4 +1,4 @@
-/** All peer networks do what the suite says: the simulated one with mild faults, the one over TCP, and that with TLS. */
+/** Runs the peer network suite on the simulated network with mild faults, on TCP, and on TLS. */
 import { crc32 } from '../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../src/base/index.js';
 import { createSystemEntropy, systemClock, systemTimers } from '../../src/adapters/system.js';

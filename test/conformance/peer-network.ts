@@ -1,7 +1,4 @@
-/**
- * What every `PeerNetwork` does, on the simulated and on the real one. Exported as a function; the callers are
- * peer-network.test.ts.
- */
+/** The conformance suite for `PeerNetwork`, simulated or real. peer-network.test.ts runs it. */
 import { afterEach, describe, expect, it } from 'vitest';
 import type { NodeId, VersionRange } from '../../src/base/index.js';
 import type { PeerChannel, PeerHandlers, PeerIdentity, PeerNetwork } from '../../src/ports/index.js';
@@ -9,7 +6,7 @@ import { PEER_CHANNELS } from '../../src/ports/index.js';
 import type { ConformanceWorld } from './world.js';
 
 export interface PeerWorld extends ConformanceWorld {
-  /** A network for one more life of a process. */
+  /** Creates the network for a new run of a process. */
   create(): PeerNetwork;
   /** An address with port 0. */
   readonly listen: string;
@@ -21,7 +18,7 @@ const MIB = 1024 * 1024;
 class TestNode {
   readonly frames: { from: NodeId; channel: PeerChannel; bytes: Uint8Array }[] = [];
   readonly events: string[] = [];
-  /** Nodes that answered where others were looked for, each with its address. */
+  /** Nodes that answered at another node's address, each with that address. */
   readonly others = new Set<string>();
   heard = 0;
   address = '';
@@ -211,7 +208,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(Buffer.compare(b.frames[0]?.bytes as Uint8Array, frame)).toBe(0);
     });
 
-    it('refuses what the queue cannot take, tells when there is room, and loses nothing it took', async () => {
+    it('rejects frames when the queue is full, signals when it has space, and loses no accepted frame', async () => {
       const [a, b] = await pair('bulk');
       let taken = 0;
       while (a.network.send(2, 'bulk', numbered(taken, 500_000))) taken++;
@@ -232,14 +229,14 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await world.until('raft', () => b.numbers('raft').length === 1);
     });
 
-    it('hears a silent peer as long as the link holds', async () => {
+    it('considers a silent peer alive while the link is up', async () => {
       const [a, b] = await pair('raft');
       const [heardByA, heardByB] = [a.heard, b.heard];
       await world.until('keep-alives', () => a.heard >= heardByA + 3 && b.heard >= heardByB + 3);
       expect(a.frames.length + b.frames.length).toBe(0);
     });
 
-    it('tells that a link is down, and brings it up again with the next life of the peer', async () => {
+    it('reports a link that is down, and reconnects when the peer restarts', async () => {
       const [a, b] = await pair('forward');
       const address = b.address;
       await stop(b);
@@ -253,7 +250,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(later.numbers('forward')).toEqual([2]);
     });
 
-    it('E141 tells once for each life of a peer that its process has ended', async () => {
+    it('E141 reports each exit of a peer process once', async () => {
       const [a, b] = await pair('raft');
       const { address } = b;
       await stop(b);
@@ -293,7 +290,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       for (const each of [a, b]) expect([each.events, each.frames, each.heard]).toEqual([[], [], 0]);
     });
 
-    it('E125 drops a node whose build does not know the version in force, and takes one that does', async () => {
+    it('E125 drops a node that does not support the active cluster version, and accepts one that does', async () => {
       world = createWorld();
       const newer = { known: { min: 1, max: 3 }, inForce: 2 };
       const a = await node(1, {}, undefined, newer);
@@ -308,7 +305,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       for (const each of [a, b]) expect([each.events, each.frames, each.heard]).toEqual([[], [], 0]);
       introduce(a, c);
       await link(a, c, 'raft');
-      // Raised since: who comes anew must know it.
+      // The version was raised, so new connections must support it.
       a.network.setVersions(newer.known, 3);
       const d = await node(4, {}, undefined, { known: { min: 1, max: 2 }, inForce: 2 });
       introduce(a, d);
@@ -318,7 +315,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect([d.events, d.frames]).toEqual([[], []]);
     });
 
-    it('E24 drops a node that is not the one wanted at this address', async () => {
+    it('E24 drops an unexpected node at an address', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2);
@@ -329,7 +326,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(b.events).toEqual([]);
     });
 
-    it('E154 tells which node answered at the address of another one', async () => {
+    it('E154 reports which node answered at the address of another node', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2);
@@ -344,7 +341,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.events).toEqual([]);
     });
 
-    it('E24 drops an earlier life of a node once a later one has spoken', async () => {
+    it('E24 drops an earlier run of a node once a later run has connected', async () => {
       world = createWorld();
       const a = await node(1);
       const later = await node(2, { bootNumber: 5, nonce: 'later' });
@@ -361,7 +358,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await world.until('the later one is heard', () => a.frames.length === 1);
     });
 
-    it('E121 a later life waits while an earlier one speaks; once group 0 has it, every link of the earlier one ends', async () => {
+    it('E121 a later run waits while an earlier one is active, and the earlier links close once the meta group registers it', async () => {
       world = createWorld();
       const a = await node(1);
       const earlier = await node(2);
@@ -403,7 +400,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.frames).toEqual([]);
     });
 
-    it('says which address is in use', async () => {
+    it('reports which address is in use', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2, {}, a.address);

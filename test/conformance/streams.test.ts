@@ -1,4 +1,4 @@
-/** All kinds of client streams do what the suite says: simulated, over TCP, and over TLS. */
+/** Runs the client stream suite on the simulated network, on TCP, and on TLS. */
 import { connect } from 'node:tls';
 import { parseAddress } from '../../src/adapters/tcp/address.js';
 import { connectTcpStream, createTcpStreams, streamOver } from '../../src/adapters/tcp/streams.js';

@@ -1,4 +1,4 @@
-/** What every `StreamListeners` and its streams do, on the simulated and on the real one (streams.test.ts). */
+/** The conformance suite for `StreamListeners` and its streams, simulated or real (streams.test.ts). */
 import { afterEach, describe, expect, it } from 'vitest';
 import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../src/ports/index.js';
 import type { ConformanceWorld } from './world.js';
@@ -11,7 +11,7 @@ export interface StreamWorld extends ConformanceWorld {
   readonly listen: string;
 }
 
-/** One side of a stream, and all that it was told. */
+/** One side of a stream, with all the events that it received. */
 class Side implements StreamHandler {
   stream: ByteStream | null = null;
   private readonly parts: Uint8Array[] = [];
@@ -138,7 +138,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect(new Set(ids).size).toBe(6);
     });
 
-    it('holds back a writer whose reader pauses, and tells it when there is room', async () => {
+    it('applies backpressure when the reader pauses, and notifies the writer when it can continue', async () => {
       const { client, server } = await pair();
       client.open.pause();
       const block = pattern(1024 * 1024);
@@ -168,7 +168,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect(Buffer.compare(client.all, answer)).toBe(0);
     });
 
-    it('tells each side of the end once, and nothing after it', async () => {
+    it('notifies each side of the close once, and delivers nothing afterward', async () => {
       const { client, server } = await pair();
       server.open.destroy();
       server.open.destroy();
@@ -198,7 +198,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect(client.closes).toBe(0);
     });
 
-    it('says which address is in use', async () => {
+    it('reports which address is in use', async () => {
       world = createWorld();
       const { address } = await listen([]);
       const { error } = await listen([], address);

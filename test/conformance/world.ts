@@ -1,8 +1,13 @@
-/** What a conformance suite needs of a world, real or simulated: events go on until something holds. */
+/**
+ * What a conformance suite needs from a real or simulated environment: a way to process events until a condition is
+ * true.
+ */
 export interface ConformanceWorld {
-  /** Lets events happen until `condition` holds; fails with `what` when it does not come to hold. */
+  /** Processes events until `condition` is true. Fails with `what` on timeout. */
   until(what: string, condition: () => boolean): Promise<void>;
-  /** Lets events happen for a while: for what must not happen. Simulated time is free, real time is not. */
+  /**
+   * Processes events for a while, to check that something doesn't happen. This costs time only in the real environment.
+   */
   settle(): Promise<void>;
 }
 

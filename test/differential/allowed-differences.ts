@@ -1,6 +1,6 @@
 /**
- * Which differences between the replies of Redis and Quorate are allowed. They stand in one place: the tables of
- * `docs/reference/redis-compatibility.md`, "Differential testing". Every other reply has to be the same, byte for byte.
+ * The allowed differences between Redis and Quorate replies. They are defined only in the "Differential testing" tables
+ * of `docs/reference/redis-compatibility.md`. Every other reply must match byte for byte.
  */
 import { readFileSync } from 'node:fs';
 
@@ -173,7 +173,7 @@ function bothSucceed({ redis, quorate }: Exchange): boolean {
   return !isError(redis) && !isError(quorate);
 }
 
-/** Negative replies are no times: they say that there is no key, or no end. */
+/** Negative replies aren't times. They mean that the key is missing or has no TTL. */
 function sameTime({ command, redis, quorate, elapsedMs }: Exchange): boolean {
   const timeOf = (reply: string): number => (/^:\d/.test(reply) ? Number(reply.slice(1)) : NaN);
   const unitMs = /^p/i.test(command[0] ?? '') ? 1 : 1000;

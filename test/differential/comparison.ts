@@ -13,7 +13,7 @@ export interface Difference {
   readonly quorate: string;
 }
 
-/** Keys get this long to live, and the servers this long until the next batch. */
+/** The TTL of keys that must expire, and the wait before the next batch. */
 const ENDS_MS = 5;
 const ENDED_MS = 25;
 
@@ -81,7 +81,7 @@ export class Comparison {
         first = [];
         const difference = this.firstDifference(commands, redis, quorate, performance.now() - startMs);
         if (difference !== null) return difference;
-        // In a transaction PEXPIRE would be queued, and the keys would end in the middle of the next batch.
+        // In a transaction PEXPIRE would be queued, and the keys would expire in the middle of the next batch.
         if (ending.length === 0 || this.queued !== null) continue;
         await ask(ending.map((key) => ['PEXPIRE', key, String(ENDS_MS)]));
         await new Promise((resolve) => setTimeout(resolve, ENDED_MS));
@@ -92,7 +92,7 @@ export class Comparison {
     }
   }
 
-  /** `ends`: the replies behind the first difference say nothing. */
+  /** `ends` means that the replies after the first difference are meaningless. */
   private firstDifference(
     commands: readonly Command[],
     redis: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * `npm run differential`: sends random commands to Redis and to Quorate until the time is over, and prints what they answer
- * differently, each kind once.
+ * `npm run differential`: sends random commands to Redis and Quorate until the time limit, and prints each kind of
+ * difference once.
  */
 import { parseArgs } from 'node:util';
 import fc from 'fast-check';
@@ -19,7 +19,7 @@ const { values } = parseArgs({
 });
 const endMs = performance.now() + Number(values.minutes) * 60_000;
 const sandbox = new Sandbox();
-/** Commands with a difference, which are sent no more. */
+/** Commands that showed a difference and are no longer sent. */
 const left = new Set(values.without.split(','));
 let differences = 0;
 let streams = 0;

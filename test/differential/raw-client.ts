@@ -5,7 +5,7 @@ import net from 'node:net';
 export type Command = readonly string[];
 
 const LINE_END = '\r\n';
-/** So long may all replies take together. */
+/** The time limit for all replies together. */
 const REPLIES_MS_MAX = 20_000;
 
 export class RawClient {

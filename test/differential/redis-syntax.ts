@@ -1,6 +1,6 @@
 /**
- * What Redis says of the arguments of its commands (COMMAND DOCS), as generators of random commands. So a command that
- * Quorate begins to serve is tested without another line here.
+ * Builds random command generators from Redis' argument descriptions (COMMAND DOCS), so that newly supported commands
+ * are tested automatically.
  */
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
@@ -43,7 +43,7 @@ const BINARY = '\x00\x01\x80';
 const PATTERNS = ['*', 'a*', '?', '[a-c]', '\\*', '{t}*', '[^a]'];
 /** So few that a script is often loaded before it is called by its hash. */
 const KNOWN_SCRIPTS = SCRIPTS.slice(0, 5);
-/** Ends are either over or so far away that both servers still have the key when they are asked. */
+/** Expiry times are either in the past or so far away that the key still exists on both servers. */
 const ENDS_IN = ['1000000', '5000000', '0', '-1', '9223372036854775808', 'x'];
 const ENDS_AT = ['4102444800', '4102444800000', '0', '-1', '9223372036854775808', 'x'];
 

@@ -14,8 +14,8 @@ import { readSyntax } from './redis-syntax.js';
 import { streamsOf, type Stream } from './streams.js';
 
 /**
- * The program of Redis' server is also that of `redis-check-rdb`, and its name decides what it does. So Debian's
- * `redis-tools` is enough, which unlike `redis-server` starts no service.
+ * The Redis server and `redis-check-rdb` are the same binary, which acts according to its name. So Debian's
+ * `redis-tools` is enough, and unlike `redis-server` it starts no service.
  */
 export const PROGRAM = 'redis-check-rdb';
 export const AS_SERVER = { argv0: 'redis-server' };

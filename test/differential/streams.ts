@@ -1,4 +1,4 @@
-/** Random streams of commands: single ones, transactions, scripts, and keys that end while the stream is under way. */
+/** Random command streams: single commands, transactions, scripts, and keys that expire during the stream. */
 import fc from 'fast-check';
 
 import { LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
@@ -8,7 +8,7 @@ import { ANY_WORD, KEYS } from './redis-syntax.js';
 /** Commands that are sent at once. */
 export interface Batch {
   readonly commands: readonly Command[];
-  /** Keys that end before the next batch. */
+  /** Keys that expire before the next batch. */
   readonly ending: readonly string[];
 }
 
@@ -19,14 +19,16 @@ export interface Stream {
   readonly comparesEvents?: boolean;
 }
 
-/** Commands with an end in argument 2, and the words before one. */
+/** Commands with an expiry in argument 2, and the options that precede an expiry. */
 const ENDS_KEY = /^(p?setex|p?expire(at)?|restore)$/i;
 const BEFORE_END = /^(ex|px)(at)?$/i;
-/** So soon a key may end between the commands that are compared, and so late Quorate doesn't let it. */
+/**
+ * Expiry times that are so short that a key may expire between compared commands, or so late that Quorate rejects them.
+ */
 const SOON = /^[+ ]?0*[1-9]\d{0,4}$/;
 const LATE = '9223372036854775807';
 const LATER = '1000000';
-/** The times to live that are valid. */
+/** The valid TTLs. */
 const FAR = /^[15]000000$/;
 
 /** Timeouts that Redis refuses. */
@@ -80,8 +82,8 @@ export function commandListsOf(
 }
 
 /**
- * GT and LT compare two ends. If both came from the same time to live, the reply would tell whether the clock has moved in
- * between. So each such command gets a time that is a little longer than those before it.
+ * GT and LT compare two expiry times. If both came from the same TTL, the reply would depend on whether the clock had
+ * advanced. So each such command gets a slightly longer TTL than the previous one.
  */
 function withDistinctEnds(batches: readonly Batch[]): Batch[] {
   let added = 0;
@@ -99,7 +101,7 @@ function changeWord(words: Command, at: number, change: string, word: string): C
   return words.map((old, i) => (i === place ? word : old));
 }
 
-/** A key that ends within seconds may be there for one server and gone for the other. */
+/** A key that expires within seconds may exist on one server and be gone on the other. */
 function withFirmEnds(words: Command): Command {
   return words.map((word, i) => {
     const isEnd = (i === 2 && ENDS_KEY.test(words[0] ?? '')) || BEFORE_END.test(words[i - 1] ?? '');

@@ -1,6 +1,6 @@
 /**
- * From rows and tests to a verdict per edge case. A covered row without a test, a later row with one, a file that the
- * row names wrongly: each is a problem, because a list that nobody holds to the truth soon lies. Pure.
+ * Computes a verdict for each edge case from the table rows and the tests. It reports a covered row without a test, a
+ * `later` row with a test, and a wrong file name, so that the table stays accurate. Pure.
  */
 import type { CaseRow, CaseTable } from './table.js';
 
@@ -9,7 +9,7 @@ export type TestState = 'passed' | 'failed' | 'skipped' | 'not run';
 export interface FoundTest {
   /** Below `test/`, without `.test.ts`. */
   readonly file: string;
-  /** Of the describes around it, and its own. */
+  /** The titles of the enclosing `describe` blocks, and the test's own title. */
   readonly titles: readonly string[];
   readonly state: TestState;
   /** Why it was skipped; empty when it did not say. */
@@ -28,7 +28,7 @@ export interface CaseReport {
 export interface Verdict {
   readonly cases: readonly CaseReport[];
   readonly problems: readonly string[];
-  /** All that should have run did, and passed, and the page is true. */
+  /** True if every required test ran and passed, and the page is accurate. */
   readonly ok: boolean;
 }
 

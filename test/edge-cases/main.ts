@@ -65,7 +65,7 @@ function readNumber(text: string): number {
   return Number(match[1]);
 }
 
-/** What the test runner is asked to take: it looks at full names, the reporter at their beginnings. */
+/** The test runner's name filter. It matches full names, while the reporter checks their beginnings. */
 function namePattern(only: readonly number[] | null): string {
   return `(^| )E(${only === null ? '[0-9]+' : only.join('|')})(?![0-9])`;
 }
@@ -108,8 +108,8 @@ async function listTests(only: readonly number[] | null): Promise<RunRecord> {
 }
 
 /**
- * Two runs. Quick tests and the simulator's stand alone: those with the numbers are run. Tests of a file with real
- * processes build on each other (one founds the cluster): the files that have the numbers are run whole.
+ * Uses two runs. Unit and simulator tests are independent, so only the matching tests run. Integration tests in a file
+ * build on each other (the first creates the cluster), so matching files run completely.
  */
 async function runTests(only: readonly number[] | null): Promise<RunRecord> {
   const alone = await runOnce([

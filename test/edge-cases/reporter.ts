@@ -1,6 +1,6 @@
 /**
- * Writes what became of every test to the file named by QUORATE_EDGE_CASES, for main.ts. Tells each file on standard
- * error as it ends, and every failure whole: standard output is main.ts's.
+ * Writes each test's result to the file named by QUORATE_EDGE_CASES, for main.ts. Progress and failures go to standard
+ * error, because main.ts uses standard output.
  */
 import { writeFileSync } from 'node:fs';
 import type { Reporter, SerializedError, TestCase, TestModule } from 'vitest/node';
@@ -12,13 +12,13 @@ export interface RunRecord {
   readonly tests: readonly FoundTest[];
   /** What went wrong outside of any test. */
   readonly errors: readonly string[];
-  /** Failed tests, with those that bear no number: they ran because others of their file build on them. */
+  /** The number of failed tests, including unnumbered ones that ran because other tests depend on them. */
   readonly failures: number;
 }
 
 export default class EdgeCaseReporter implements Reporter {
   onTestModuleEnd(module: TestModule): void {
-    // The name filter skips tests without a word: a file of which nothing ran is not worth a line.
+    // The name filter skips tests silently. Don't print files in which no test ran.
     const ran = [...module.children.allTests()].some((test) => test.result().state !== 'skipped');
     if (!ran && module.errors().length === 0) return;
     const seconds = (module.diagnostic().duration / 1000).toFixed(1);

@@ -61,7 +61,7 @@ export function withFiles(text: string, filesOf: (number: number) => readonly st
       const row = match === null ? null : readRow(match);
       if (row === null || row.later !== null) return line;
       const files = filesOf(row.number);
-      if (files.length === 0) return line; // covered, it says, and nothing covers it: for a person to decide
+      if (files.length === 0) return line; // marked as covered but has no tests, so a person must decide
       return `| E${row.number} | ${row.what} | ${files.map((file) => `\`${file}\``).join(', ')} |`;
     })
     .join('\n');

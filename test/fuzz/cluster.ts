@@ -1,4 +1,4 @@
-/** The real nodes that are fuzzed, with the recorder before their ports. */
+/** The real nodes that are fuzzed, with the recorder in front of their ports. */
 import { writeFileSync } from 'node:fs';
 
 import {

@@ -1,6 +1,7 @@
 /**
- * Inputs for the port between nodes, from what the nodes sent each other. Strangers send changed recordings. Other inputs
- * prove the cluster secret first, and speak as the last node, which is stopped for that.
+ * Inputs for the peer port, based on recorded traffic between nodes. Some are mutated recordings from an
+ * unauthenticated sender. Others prove the cluster secret first and impersonate the last node, which is stopped for
+ * this purpose.
  */
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';

@@ -1,4 +1,7 @@
-/** A proxy before the ports of the nodes, which keeps what its clients send. Nodes advertise it, so their links pass it too. */
+/**
+ * A proxy in front of the nodes' ports that records what clients send. Nodes advertise its address, so peer links pass
+ * through it too.
+ */
 import { once } from 'node:events';
 import net from 'node:net';
 

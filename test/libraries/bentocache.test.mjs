@@ -1,4 +1,4 @@
-/** bentocache: a cache in the memory of each program, with Quorate behind it, and a bus that tells of changes. */
+/** bentocache: an in-memory cache in each program, backed by Quorate, with a bus that announces changes. */
 import { BentoCache, bentostore } from 'bentocache';
 import { memoryDriver } from 'bentocache/drivers/memory';
 import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis';

@@ -24,7 +24,7 @@ function shop(client) {
   return { store, server: serve(app) };
 }
 
-it('a session goes on at another web server, until the user leaves', async () => {
+it('a session continues on another web server until the user logs out', async () => {
   const [first, second] = clients.map(shop);
   const entered = await fetch(await first.server.url());
   expect(await entered.text()).toBe('visit 1');

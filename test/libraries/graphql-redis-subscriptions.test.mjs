@@ -1,4 +1,4 @@
-/** graphql-redis-subscriptions: a GraphQL subscription that hears what another program publishes. */
+/** graphql-redis-subscriptions: a GraphQL subscription that receives what another program publishes. */
 import { buildSchema, parse, subscribe } from 'graphql';
 import { RedisPubSub } from 'graphql-redis-subscriptions';
 import { Redis } from 'ioredis';

@@ -5,7 +5,7 @@ import { expect, inject, it } from 'vitest';
 
 const [node, other] = inject('nodes');
 
-it('values, many at a time, with an end', async () => {
+it('stores values in bulk and with a TTL', async () => {
   const keyv = createKeyv(node.url);
   keyv.on('error', (error) => expect.fail(String(error)));
   await keyv.set('keyv:a', { name: 'Ada' });
@@ -20,7 +20,7 @@ it('values, many at a time, with an end', async () => {
   await keyv.disconnect();
 });
 
-it('a namespace is cleared alone', async () => {
+it('clears one namespace without affecting others', async () => {
   const users = new Keyv({ store: new KeyvRedis(node.url), namespace: 'users' });
   const cache = new Keyv({ store: new KeyvRedis(other.url), namespace: 'cache' });
   await users.set('1', 'Ada');

@@ -1,9 +1,10 @@
 /**
- * The same libraries while a node is killed that leads shards. Each goes on by itself and keeps its word: a lock has one
- * holder at a time, a limit lets through as many as it should, and no session is lost.
+ * Runs the same libraries while a node that leads shards is killed. Each must recover on its own and keep its
+ * guarantees: a lock has one holder at a time, a rate limit admits the right number of requests, and no session is
+ * lost.
  *
- * The clients are connected to the nodes that stay. Their commands wait for a new leader; only one that was on its way to the
- * dead node may fail, because nobody knows whether it was applied.
+ * The clients are connected to the surviving nodes, so their commands wait for a new leader. Only a command in flight
+ * to the dead node may fail, because its outcome is unknown.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -216,7 +217,7 @@ async function storePrograms() {
       await keyvs[0].set(`keyv:${round}`, round);
       expect(await keyvs[1].get(`keyv:${round}`)).toBe(round);
     }),
-    // It takes a read that fails for a miss.
+    // cache-manager treats a failed read as a miss.
     new Program('cache-manager', async (round) => {
       await managers[0].set(`manager:${round}`, round);
       await expect.poll(() => managers[1].get(`manager:${round}`)).toBe(round);

@@ -23,7 +23,7 @@ const limiters = (options) => [
   new RateLimiterRedis({ storeClient: nodeRedis, useRedisPackage: true, ...options }),
 ];
 
-it('of many requests at once, as many pass as there are points', async () => {
+it('admits exactly as many concurrent requests as there are points', async () => {
   const both = limiters({ keyPrefix: 'rlf', points: 10, duration: 600 });
   const results = await Promise.allSettled(Array.from({ length: 30 }, (_, i) => both[i % 2].consume('ada')));
   expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(10);
@@ -35,7 +35,7 @@ it('of many requests at once, as many pass as there are points', async () => {
   expect((await both[1].penalty('ada')).consumedPoints).toBe(2);
 });
 
-it('a key that was too eager is blocked', async () => {
+it('blocks a key that exceeds its limit', async () => {
   const [first, second] = limiters({ keyPrefix: 'rlf-block', points: 1, duration: 600, blockDuration: 6000 });
   await first.consume('eve');
   await expect(second.consume('eve')).rejects.toBeInstanceOf(RateLimiterRes);

@@ -4,7 +4,7 @@ import { createStorage } from 'unstorage';
 import redisDriver from 'unstorage/drivers/redis';
 import { expect, inject, it } from 'vitest';
 
-it('items, with an end, and listed by their base', async () => {
+it('stores items with a TTL, and lists them by base', async () => {
   const [{ url }] = inject('nodes');
   const storage = createStorage({ driver: redisDriver({ base: 'unstorage', url }) });
   await storage.setItem('users:ada', { name: 'Ada' });

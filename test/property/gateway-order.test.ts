@@ -1,9 +1,9 @@
 /**
- * Goal: whatever happens to leaders and links, every command is answered once, what is called refused never ran, what
- * is called done ran, and no write twice; commands of one connection on one shard take effect in the order sent.
- * Method: gateways and forward servers of three nodes on replicas that obey the rules of a real one: writes of a log
- * in order, reads whenever they like (but before a write that says so), everything not yet run refused when the
- * leadership is lost. Leaders move, hints lag behind, links break; one seed, one schedule.
+ * Goal: whatever happens to leaders and links, every command gets one reply, rejected commands never ran, successful
+ * ones did, and no write runs twice. A connection's commands on one shard take effect in order. Method: three nodes'
+ * gateways and forward servers run on fake replicas that follow the real rules: writes run in log order, reads run at
+ * any time (but before a write that depends on them), and pending commands are rejected when leadership is lost.
+ * Leaders move, hints lag and links break, all determined by the seed.
  */
 import { expect, test } from 'vitest';
 import type { Prng } from '../../src/base/index.js';
@@ -18,7 +18,7 @@ interface Effect {
   readonly isWrite: boolean;
 }
 
-/** One shard: the order in which commands ran, by whoever led at the time. */
+/** One shard, with the order in which its leaders ran the commands. */
 class Shard {
   leader = 1;
   term = 1;
@@ -139,7 +139,7 @@ interface Run {
   readonly passedOn: number;
 }
 
-/** Of links between two nodes, one after the other. */
+/** How often and how long links between two nodes are cut, one at a time. */
 interface Cuts {
   readonly chance: number;
   readonly msMax: number;
@@ -219,8 +219,8 @@ function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
 }
 
 /**
- * A write never takes effect before what its connection sent earlier, nor a read after what it sent later. What its
- * connection was told to be of unknown outcome may run at any later time.
+ * A write never takes effect before its connection's earlier commands, nor a read after later ones. A command with an
+ * unknown outcome may run at any later time.
  */
 function checkOrder(
   connection: number,
@@ -248,7 +248,7 @@ function checkOrder(
   }
 }
 
-test('C3 under changes of leader commands keep their order, and each is answered once', () => {
+test('C3 commands keep their order through leader changes, and each gets one reply', () => {
   for (let seed = 1; seed <= 15; seed++) {
     try {
       check(runSchedule(seed, NO_CUTS));
@@ -258,7 +258,7 @@ test('C3 under changes of leader commands keep their order, and each is answered
   }
 });
 
-test('C3 C4 with links that break as well no outcome is unknown and the order stands', () => {
+test('C3 C4 when links also break, no outcome is unknown and the order is preserved', () => {
   let repeated = 0;
   for (let seed = 101; seed <= 115; seed++) {
     try {
@@ -273,7 +273,7 @@ test('C3 C4 with links that break as well no outcome is unknown and the order st
   expect(repeated).toBeGreaterThan(0);
 });
 
-test('C3 C4 the same where commands go by way of a third node, and directly again', () => {
+test('C3 C4 the order is preserved when commands are relayed through a third node and then sent directly again', () => {
   let passedOn = 0;
   for (let seed = 201; seed <= 215; seed++) {
     try {
@@ -287,7 +287,7 @@ test('C3 C4 the same where commands go by way of a third node, and directly agai
   expect(passedOn).toBeGreaterThan(1_000);
 });
 
-test('most commands of a run are done: the schedule is no empty one', () => {
+test('most commands in a run succeed, so the schedule is meaningful', () => {
   const { sinks } = runSchedule(7, SHORT_CUTS);
   const lines = sinks.flatMap((sink) => sink.lines);
   expect(lines.length).toBeGreaterThan(300);

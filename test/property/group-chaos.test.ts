@@ -1,6 +1,6 @@
 /**
- * Goal: what clients of one group are told is linearizable, in each connection's order, and a quiet group wakes when it
- * must. Method: real hosts and replicas under the random schedules of group-chaos.ts; a failure names its seed.
+ * Goal: a group's replies are linearizable and follow each connection's order, and a quiesced group wakes when it must.
+ * Method: real hosts and replicas under the random schedules of group-chaos.ts. A failure reports its seed.
  */
 import { expect, test } from 'vitest';
 import { GroupChaos, type GroupProfile } from '../support/loop/group-chaos.js';
@@ -25,18 +25,18 @@ function play(
   return total;
 }
 
-test('E27 clients are told the truth while leaders are cut off with writes under way', () => {
+test('E27 replies are correct when leaders are partitioned with writes in flight', () => {
   const total = play('conflicts');
   expect(total.cuts).toBeGreaterThan(SEEDS);
   expect(total.acknowledged).toBeGreaterThan(100 * SEEDS);
 });
 
-test('E105 what one leader called expired stays so, whatever the clock of the next', () => {
+test('E105 a key that expired under one leader stays expired, regardless of the clock of the next leader', () => {
   const total = play('expiry');
   expect(total.transfers).toBeGreaterThan(SEEDS);
   expect(total.gone).toBeGreaterThan(10 * SEEDS);
 });
 
-test('E111 a quiet group is led again when its leader’s node dies, and catches up who comes back', () => {
+test('E111 a quiesced group elects a new leader when its leader dies, and catches up returning replicas', () => {
   expect(play('sleep').sleeps).toBeGreaterThanOrEqual(4 * SEEDS);
 });

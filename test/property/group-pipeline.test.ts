@@ -122,6 +122,6 @@ test('E107 pipelines on a group of one', () => {
   for (let seed = 1; seed <= 25; seed++) runPipelines(seed, [1]);
 });
 
-test('E107 pipelines on a leader whose followers take their time', () => {
+test('E107 pipelines on a leader with slow followers', () => {
   for (let seed = 1; seed <= 25; seed++) runPipelines(seed, [1, 2, 3]);
 });

@@ -52,7 +52,7 @@ function leadersAfter({ nodes, shards }: Cluster): NodeId[] {
 const countOf = (leaders: readonly NodeId[], node: NodeId): number =>
   leaders.filter((id) => id === node).length;
 
-test('no node leads two more than another that it can hand a leadership to, by way of others too', () => {
+test('no node leads two more shards than a node that it can transfer leadership to, directly or indirectly', () => {
   fc.assert(
     fc.property(clusters(12, 60), (cluster) => {
       const leaders = leadersAfter(cluster);

@@ -1,6 +1,7 @@
 /**
- * The search against trying every order, on thousands of small histories: what a store did, told with calls that
- * overlap and outcomes that are unknown, and often with one answer told wrongly, so that violations are near misses.
+ * Compares the linearizability search with brute force on thousands of small histories. Each history records a store's
+ * operations with overlapping calls and unknown outcomes, and often has one wrong reply, so that violations are near
+ * misses.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
@@ -27,7 +28,9 @@ const ROUNDS = 2_000;
 /** The operation that must take effect before each; -1: none. */
 type Before = ArrayLike<number>;
 
-/** Every order that respects real time, and every choice of unknown operations: exponential, and plain to see. */
+/**
+ * Tries every order that respects real time and every choice of unknown operations. Exponential, but obviously correct.
+ */
 function anyOrder(lines: readonly HistoryLine[], before: Before, bounds: ExpiryBounds): boolean {
   const seen = new Set<string>();
   const go = (left: readonly number[], state: KeyState): boolean => {
@@ -55,12 +58,12 @@ function anyOrder(lines: readonly HistoryLine[], before: Before, bounds: ExpiryB
 interface Flavour {
   readonly ops: readonly HistoryOp[];
   readonly expires: boolean;
-  /** How often an answer tells a version, and how often an outcome is unknown. */
+  /** How often a reply includes a version, and how often an outcome is unknown. */
   readonly tells: number;
   readonly unknown: number;
   /** Values are written once each. */
   readonly unique: boolean;
-  /** Now and then what is there is evicted, which the history tells. */
+  /** Occasionally evicts the value, and records the eviction in the history. */
   readonly evicts?: boolean;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Goal: retries and repetitions never change what group 0 says: an instance has one node id for ever, the map version
- * grows exactly when something changed, and a snapshot at any point continues to the same state.
- * Method: random commands, each repeated now and then, on one machine; a twin restored from a snapshot on the way.
+ * Goal: retries and duplicates never change the meta group's results. An instance keeps its node id permanently, the
+ * map version grows exactly when something changes, and a snapshot taken at any point leads to the same state. Method:
+ * random commands, some repeated, on one state machine and on a twin restored from a snapshot.
  */
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../src/base/index.js';
@@ -17,7 +17,7 @@ function restored(from: MetaMachine): MetaMachine {
   return twin;
 }
 
-test('ids stay, versions grow with changes alone, snapshots continue alike', () => {
+test('ids are stable, versions grow only on changes, and snapshots lead to the same state', () => {
   for (let seed = 1; seed <= 40; seed++) {
     const prng = new Prng(seed);
     const machine = new MetaMachine(() => undefined);

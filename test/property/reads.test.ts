@@ -1,9 +1,9 @@
 /**
- * Goal: whatever way a read takes, it shows every increment acknowledged before it was asked (a stale one: before its
- * bound), while links stall, leadership moves, and clocks run at different speeds.
- * Method: real hosts and replicas in virtual time. One counter that only grows, so that the highest number acknowledged
- * is all there is to know: a read must show at least the highest of when it was asked. Writers and readers are at every
- * replica at once. A cluster whose clocks differ more than its leases allow must be caught: else nothing was tested.
+ * Goal: every read path sees all increments that were acknowledged before the read was sent (for a stale read, before
+ * its bound), while links stall, leadership moves and clocks drift. Method: real hosts and replicas in virtual time,
+ * with writers and readers on every replica. There is one counter that only grows, so a read must return at least the
+ * highest value acknowledged when it was sent. As a control, the test must detect clocks that drift more than the
+ * leases allow.
  */
 import { expect, test } from 'vitest';
 import { Consistency, Prng } from '../../src/base/index.js';
@@ -140,7 +140,7 @@ function drawRates(prng: Prng): number[] {
   return [1, 2, 3].map(() => 0.96 + prng.unit() * 0.09);
 }
 
-test('E7 E8 no read shows less than was acknowledged before it was asked, under leases and any clocks they allow', () => {
+test('E7 E8 no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
   const totals = new Map<Way, number>();
   let underLease = 0;
   for (let seed = 1; seed <= 8; seed++) {
@@ -153,14 +153,14 @@ test('E7 E8 no read shows less than was acknowledged before it was asked, under 
   expect(underLease).toBeGreaterThan(500);
 });
 
-test('E7 without leases clocks of any speed do no harm, and nothing is read under one', () => {
+test('E7 without leases, any clock speed is safe and no read uses a lease', () => {
   for (let seed = 1; seed <= 4; seed++) {
     const counts = play(seed, [0.4, 1, 1.2], null);
     expect([counts.underLease, counts.acknowledged > 100]).toEqual([0, true]);
   }
 });
 
-test('clocks that differ by more than leases allow are caught by this very test', () => {
+test('the test detects clocks that drift more than leases allow', () => {
   const plays = Array.from({ length: 20 }, (_, i) => () => play(i + 1, [0.3, 1, 1], LEASE, 1));
   const caught = plays.find((run) => {
     try {

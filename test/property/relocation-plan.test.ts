@@ -1,7 +1,7 @@
 /**
- * Goal: what the placement planner promises, for clusters of any shape. Method: nodes with weights, labels and roles,
- * and shards placed at random (so unevenly, and with replicas together that needn't be), drawn by fast-check; a plan is
- * carried out on paper, and the outcome is judged by rules that know nothing of how plans are made.
+ * Goal: the placement planner keeps its guarantees for clusters of any shape. Method: fast-check generates nodes with
+ * weights, labels and roles, and places shards randomly. Each plan is simulated, and the result is checked by rules
+ * that are independent of the planner.
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -219,7 +219,7 @@ test('equal nodes are balanced by the fewest moves', () => {
   );
 });
 
-/** Replicas in proportion to weight, where no node has two of one shard: what that cuts off goes to the others. */
+/** Each node's share of replicas by weight, capped at one per shard. The excess goes to the other nodes. */
 function sharesByWeight(
   nodes: readonly PlacementNode[],
   shards: number,
@@ -237,7 +237,10 @@ function sharesByWeight(
   return shares;
 }
 
-/** Whom rounding leaves with room may be in the shard already, or in a domain of it: then another one moves on. */
+/**
+ * A node that has spare capacity after rounding may already hold the shard or share a domain with it. Then another
+ * replica has to move.
+ */
 const DETOURS_MAX = 2;
 
 const founded = fc.record({
@@ -283,12 +286,12 @@ test('one more node takes its share and little else moves', () => {
   );
 });
 
-test('so it is up to 1,000 nodes and 10,000 shards', () => {
+test('few replicas move even with 1,000 nodes and 10,000 shards', () => {
   for (const nodeCount of [10, 100, 1000])
     for (const zones of [0, 4]) expectFewMoves(nodeCount, 10_000, zones);
 });
 
-test('when a node leaves only its replicas move, but for rounding', () => {
+test('when a node leaves, only its replicas move, except for rounding', () => {
   fc.assert(
     fc.property(founded, fc.nat(), ({ nodeCount, shards: shardCount, zones }, pick) => {
       const cluster = found(nodeCount + 1, shardCount, zones);

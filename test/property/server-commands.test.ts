@@ -1,4 +1,4 @@
-/** Goal: whatever words a client sends to commands about the server, it gets a reply, and the connection goes on. */
+/** Goal: server commands reply to any arguments, and the connection stays usable. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { multibulk, RespHarness } from '../unit/api/resp/resp-harness.js';
@@ -23,7 +23,7 @@ const argument = fc.oneof(
 );
 const line = fc.tuple(wordOf(commands), wordOf(subcommands), fc.array(argument, { maxLength: 5 }));
 
-it('any words to commands about the server get one reply', () => {
+it('server commands return one reply for any arguments', () => {
   fc.assert(
     fc.property(fc.array(line, { minLength: 1, maxLength: 10 }), fc.constantFrom(2, 3), (lines, version) => {
       const harness = new RespHarness();

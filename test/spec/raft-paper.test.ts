@@ -1,6 +1,6 @@
 /**
- * The rules of "In Search of an Understandable Consensus Algorithm" (Ongaro and Ousterhout, extended version), one
- * test each, by section. Method: one replica, number 1 of three, is brought into a state and told one thing.
+ * One test for each rule in "In Search of an Understandable Consensus Algorithm" (Ongaro and Ousterhout, extended
+ * version), by section. Each test puts replica 1 of three into a state and gives it one input.
  */
 import { describe, expect, test } from 'vitest';
 import { createRaft } from '../../src/raft/index.js';
@@ -44,7 +44,7 @@ describe('5.1 terms', () => {
     });
   }
 
-  test('a request with a stale term is rejected, and its sender is told the current one', () => {
+  test('a request with a stale term is rejected with the current term', () => {
     const raft = makeFollower(IDS, makeEntries([4]));
     raft.step(makeMessage('append', { term: 3, entries: [makeEntry(1, 3)] }));
     const [answer] = ofType(sent(raft), 'append_response');
@@ -65,7 +65,7 @@ describe('5.2 leader election', () => {
     expect(ofType(sent(raft), 'heartbeat').map((message) => message.to)).toEqual([2, 3]);
   });
 
-  test('a follower that hears nothing for an election time-out campaigns: new term, vote for itself, requests to all', () => {
+  test('a follower campaigns after an election timeout: new term, vote for itself, requests to all', () => {
     const raft = makeFollower();
     for (let i = 0; i < 9; i++) raft.tick(true);
     expect(raft.hasReady()).toBe(false);
@@ -102,19 +102,19 @@ describe('5.2 leader election', () => {
     expect(answers.find((message) => message.to === 3)?.granted).toBe(false);
   });
 
-  test('a candidate that hears a leader of its term recognises it', () => {
+  test('a candidate recognizes a leader of its own term', () => {
     const raft = makeCandidate();
     raft.step(makeMessage('append', { term: 1 }));
     expect([raft.role, raft.term, raft.leader]).toEqual(['follower', 1, 2]);
   });
 
-  test('a candidate whose election is split starts another one after its time-out', () => {
+  test('a candidate starts another election after a split vote times out', () => {
     const raft = makeCandidate();
     for (let i = 0; i < 10; i++) raft.tick(true);
     expect([raft.role, raft.term]).toEqual(['candidate', 2]);
   });
 
-  test('time-outs are drawn from [election time-out, twice that)', () => {
+  test('timeouts are drawn from [election timeout, twice that)', () => {
     const seen = new Set<number>();
     for (let draw = 0; draw < 10; draw++) {
       const raft = makeFollower(IDS, [], { random: () => draw });
@@ -170,13 +170,13 @@ describe('5.3 log replication', () => {
     expect(raft.lastIndex).toBe(2);
   });
 
-  test('a conflicting entry goes, with all that follow it, and the leader’s take their place', () => {
+  test('a conflicting entry and all later ones are replaced by the entries of the leader', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1, 2, 2]));
     raft.step(makeMessage('append', { term: 3, prevIndex: 2, prevTerm: 1, entries: [makeEntry(3, 3)] }));
     expect([raft.lastIndex, raft.termAt(3)]).toEqual([3, 3]);
   });
 
-  test('E28 entries that are there already cut nothing', () => {
+  test('E28 entries that are already present do not truncate the log', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1, 1, 1]));
     raft.step(makeMessage('append', { term: 1, prevIndex: 1, prevTerm: 1, entries: makeEntries([1], 2) }));
     expect(raft.lastIndex).toBe(4);
@@ -299,7 +299,7 @@ describe('8 clients', () => {
   });
 });
 
-test('the whole: a cluster elects, replicates and survives the loss of its leader', () => {
+test('end to end: a cluster elects, replicates and survives the loss of its leader', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS));
   cluster.run(15);
   const old = cluster.leader();
@@ -313,7 +313,7 @@ test('the whole: a cluster elects, replicates and survives the loss of its leade
   expect(cluster.at(next?.id ?? 0).applied.some((entry) => entry.data.length > 0)).toBe(true);
 });
 
-test('a log that could not have come about is refused at start', () => {
+test('an impossible log is rejected at startup', () => {
   const initial = makeInitial(IDS, makeEntries([1, 2]), { hardState: { term: 1, vote: 0, commit: 0 } });
   expect(() => createRaft(makeOptions(1), initial)).toThrow('is above the current term 1');
   const ahead = makeInitial(IDS, makeEntries([1]), { hardState: { term: 1, vote: 0, commit: 2 } });

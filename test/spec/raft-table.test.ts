@@ -1,6 +1,7 @@
 /**
- * Goal: every role says what it does with every message. Method: a table that does not compile with a gap; each cell
- * is the role and term after the message, of the replica's own term 2, and what it sends at once or when persisted.
+ * Specifies how every role handles every message, in a table that doesn't compile if a cell is missing. Each cell has
+ * the role and term after the message (starting from term 2), and what the replica sends immediately or after
+ * persisting.
  */
 import { expect, test } from 'vitest';
 import type { Message, MessageType, Raft, Role } from '../../src/raft/index.js';
@@ -86,7 +87,7 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
     suspect: 'candidate:',
   },
   leader: {
-    // Two leaders of a term can't be: no effect.
+    // A term can't have two leaders, so this has no effect.
     append: 'leader:',
     heartbeat: 'leader:',
     read_round: 'leader:',
@@ -106,7 +107,10 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
   },
 };
 
-/** A message of an older term: leaders and candidates are told, answers are dropped, whoever hears it. */
+/**
+ * Messages from an older term. In every role, stale leaders and candidates get the current term, and responses are
+ * dropped.
+ */
 const OLD_TERM: Readonly<Record<MessageType, string>> = {
   append: 'append_response',
   heartbeat: 'append_response',

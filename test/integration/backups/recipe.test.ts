@@ -35,7 +35,7 @@ async function singleNode(name: string, shards: number): Promise<ServerNode> {
   return node;
 }
 
-it('the recipe brings back a prefix and a whole cluster; a restore that is killed closes the cluster, and goes on', async () => {
+it('the documented steps restore a prefix and a whole cluster; a killed restore leaves the cluster closed and can resume', async () => {
   const lines = recipeLines('Common commands');
   expect(lines).toHaveLength(10);
   const [old, fresh] = await Promise.all([singleNode('old', 4), singleNode('new', 3)]);

@@ -60,7 +60,7 @@ async function keepsItsPromises(store: BackupStore): Promise<void> {
   );
 }
 
-it('a folder has whole files or none', async () =>
+it('a directory has only complete files', async () =>
   keepsItsPromises(await openStore(sandbox.path('new', 'folder'))));
 
 it('a folder syncs a large file as it grows, so that no burst of writes stalls the log of a node on that disk', async () => {
@@ -79,7 +79,7 @@ it('a folder syncs a large file as it grows, so that no burst of writes stalls t
   expect(syncsBefore).toEqual([0, 0, 1, 1, 2]);
 });
 
-it('H3 a folder on a full disk is called full, and has no file', async () => {
+it('H3 a directory on a full disk reports that the disk is full, and keeps no file', async () => {
   mkdirSync(sandbox.path('full', 'a'), { recursive: true });
   symlinkSync('/dev/full', sandbox.path('full', 'a', 'meta.tmp'));
   const store = await openStore(sandbox.path('full'));
@@ -125,10 +125,10 @@ describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => 
     await until(takesWrites, 'the server for S3 takes writes');
   });
 
-  it('a bucket has whole files or none', async () =>
+  it('a bucket has only complete files', async () =>
     keepsItsPromises(await openStore('s3://backups/a/path/')));
 
-  it('the program writes a backup and an archive there and restores them, and names a wrong secret', async () => {
+  it('the program writes and restores a backup and an archive in S3, and reports a wrong secret key', async () => {
     const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '2'])) as [ServerNode];
     node.start();
     await untilReady(node, 'the node is ready');

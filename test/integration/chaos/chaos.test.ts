@@ -18,12 +18,12 @@ beforeEach(() => {
 afterEach(() => sandbox.close());
 
 it(
-  'a cluster that is hurt for a while keeps every promise',
+  'a cluster keeps all its guarantees under injected faults',
   async () => {
     const seed = Math.floor(Math.random() * 1e6);
     const { options } = readCommandLine(['--minutes', '0.25'], () => seed) as CommandLine;
     const notes: string[] = [];
-    // To move all that a node holds takes longer than this run.
+    // Moving all of a node's data takes longer than this run.
     const faults = options.faults.filter((kind) => kind !== 'exchange');
     // Counts, not rates: the seed and the machine's load decide how long they take.
     const atLeast = { faults: 4, acknowledged: 3000 };

@@ -13,7 +13,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-it('E50 E51 a node that is killed while it writes checkpoints has everything acknowledged when it starts again', async () => {
+it('E50 E51 a node killed during a checkpoint has every acknowledged write after a restart', async () => {
   const tally = await killDuringCheckpoints(sandbox, ROUNDS);
   expect(tally.rounds).toBe(ROUNDS);
   expect(tally.files, 'checkpoints were there').toBeGreaterThan(0);

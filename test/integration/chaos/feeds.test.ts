@@ -1,4 +1,4 @@
-/** The readers of change feeds in chaos runs: on a real node, through the door of the build that has one, and on a feed that lies. */
+/** Tests the change feed readers of chaos runs, on a real node and on a deliberately incorrect feed. */
 import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
@@ -22,7 +22,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-it('follow a node through a kill, and end with what it holds', async () => {
+it('follow a node through a kill, and end up with the same data as the node', async () => {
   const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '2'])) as [ServerNode];
   node.program = makeFeedBuild(sandbox.path('feed-build'));
   node.start();
@@ -50,7 +50,7 @@ it('follow a node through a kill, and end with what it holds', async () => {
   expect(found.events).toBeGreaterThan(WRITES);
 });
 
-it('refuse a feed that leaves an event out', async () => {
+it('reject a feed that skips an event', async () => {
   const folder = sandbox.path('liar');
   // Kind, name, database, version, hash, and no key: all was flushed, by event 2.
   const events = Buffer.alloc(17);

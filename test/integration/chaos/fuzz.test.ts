@@ -86,7 +86,7 @@ it('finds an effect on another connection', async () => {
   await expect(fuzzer.playRound(harmful, 1)).rejects.toThrow(/^effect on another connection/);
 });
 
-it('finds a node that hangs, and one that has ended', async () => {
+it('detects a node that hangs, and a node that has exited', async () => {
   cluster.target.running?.process.kill('SIGSTOP');
   await expect(fuzzer.playRound(sources.http, 1, IMPATIENT)).rejects.toThrow(/^hang/);
   await cluster.target.kill();

@@ -13,7 +13,7 @@ const hasBrowser = hasTool('chromium');
 const FLAGS = [
   ...['--headless', '--disable-gpu', '--disable-background-networking', '--disable-component-update'],
   ...['--disable-sync', '--no-first-run', '--window-size=1360,1000', '--dump-dom'],
-  // The browser's own sandbox can't be had by root.
+  // The browser's sandbox isn't available to root.
   ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
 ];
 
@@ -34,7 +34,7 @@ async function shown(html: string): Promise<string> {
 
 const mishapIn = (page: string): string | undefined => /data-mishap="([^"]*)"/.exec(page)?.[1];
 
-it('shows what happened, by itself', async (context) => {
+it('shows the events of the run without external resources', async (context) => {
   if (!hasBrowser) context.skip(NO_BROWSER);
   const checks = [
     { name: 'sets', holds: 'all is there', problems: ['</script><b>a</b> is missing'] },
@@ -64,7 +64,7 @@ it('shows what happened, by itself', async (context) => {
   expect(page).not.toMatch(/NaN|undefined|Infinity/);
 });
 
-it('tells of a script that fails, and loads nothing from anywhere', async (context) => {
+it('reports a failing script, and loads no external resources', async (context) => {
   if (!hasBrowser) context.skip(NO_BROWSER);
   const html = timelineOf(madeUpReport());
   expect(mishapIn(await shown(html.replace('writeWords();', 'nowhere();')))).toContain('nowhere');

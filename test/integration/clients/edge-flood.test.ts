@@ -1,4 +1,4 @@
-/** More commands than three live nodes can take, all through one of them: no election, and every command is answered. */
+/** Floods three live nodes through one of them. No election may start, and every command must get a reply. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { figureOf, untilServing } from '../../support/processes/live-node.js';
@@ -12,7 +12,7 @@ import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 4;
 const CONNECTIONS = 24;
-/** Of each connection at a time; all together more than a node holds unanswered. */
+/** Commands in flight per connection. The total exceeds a node's limit. */
 const PIPELINED = 400;
 const ROUNDS = 6;
 const VALUE = 'f'.repeat(1024);
@@ -35,14 +35,14 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-/** Campaigns for want of a leader. Leaderships that are handed over, to balance them, are not among them. */
+/** Counts campaigns caused by election timeouts, excluding leadership transfers for balancing. */
 async function timedOut(): Promise<number> {
   const name = 'quorate_raft_elections_total';
   const figures = await Promise.all(nodes.map((node) => figureOf(node, name, 'reason="timeout"')));
   return figures.reduce((sum, figure) => sum + figure, 0);
 }
 
-/** Writes until told no more; how many were answered, by the first word of the answer. */
+/** Writes until stopped, and counts the replies by their first word. */
 async function flood(address: string, name: string, answers: Map<string, number>): Promise<void> {
   const client = await RespClient.connect(address);
   for (let round = 0; round < ROUNDS; round++) {
@@ -58,7 +58,7 @@ async function flood(address: string, name: string, answers: Map<string, number>
 }
 
 it(
-  'E71 E101 a forwarded flood starts no election; each command is answered, and the load gone, all is well',
+  'E71 E101 a forwarded flood starts no election, every command gets a reply, and the cluster is healthy afterward',
   { timeout: 120_000 },
   async () => {
     const [entry] = nodes as [ServerNode];
@@ -71,13 +71,13 @@ it(
     console.log(`flood: ${[...answers].map(([word, count]) => `${count} ${word}`).join(', ')}`);
     const total = [...answers.values()].reduce((sum, count) => sum + count, 0);
     expect(total).toBe(CONNECTIONS * PIPELINED * ROUNDS);
-    // Refused with a retryable error, or unknown (leaderships may be handed over just now): nothing else than that.
+    // The only acceptable errors are retryable ones and unknown outcomes (a leadership transfer may be in progress).
     const honest = ['OK', 'TRYAGAIN', 'CLUSTERDOWN', 'OUTCOMEUNKNOWN'];
     for (const word of answers.keys()) expect(honest).toContain(word);
     expect(answers.get('OK') ?? 0).toBeGreaterThan(total / 2);
     // Most of the shards are led elsewhere: it was a flood of forwards.
     expect((await figureOf(entry, 'quorate_forward_total')) - before.forwards).toBeGreaterThan(total / 4);
-    expect(before.timedOut).toBeGreaterThan(0); // the first leaders were elected so: the figure is the right one
+    expect(before.timedOut).toBeGreaterThan(0); // the first elections count too, which shows that this is the right metric
     expect(await timedOut()).toBe(before.timedOut);
     for (const node of nodes) {
       const client = await RespClient.connect(node.resp);

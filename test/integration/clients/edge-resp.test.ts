@@ -1,4 +1,4 @@
-/** Clients that mean harm, or don't know better, on a live RESP port: the node's memory and its other clients. */
+/** Tests how malicious or broken clients on a live RESP port affect the node's memory and its other clients. */
 import net from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
@@ -13,7 +13,7 @@ import { RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 
 const MIB = 1024 * 1024;
 const CONNECTIONS_MAX = 300;
-/** Ten times the output limit of 32 MiB, and as much again for what the garbage collector has not looked at. */
+/** Ten times the 32 MiB output limit, plus an allowance for uncollected garbage. */
 const GROWTH_BYTES_MAX = 800 * MIB;
 
 let sandbox: Sandbox;
@@ -33,7 +33,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-/** What a test opened, also one that failed: the next one counts clients. */
+/** Closed after each test, even a failed one, because the next test counts clients. */
 const opened: { close: () => void }[] = [];
 afterEach(() => {
   for (const client of opened.splice(0)) client.close();
@@ -45,7 +45,7 @@ async function connectPolite(): Promise<RespClient> {
   return client;
 }
 
-/** A connection without manners. */
+/** A raw connection that can violate the protocol. */
 class RawClient {
   received = Buffer.alloc(0);
   isClosed = false;
@@ -180,7 +180,7 @@ describe('a live RESP port', () => {
     console.log(`10 slow readers: ${Math.round((peakBytes - beforeBytes) / MIB)} MiB more at the most`);
     expect(peakBytes - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
     expect((await figureOf(node, 'quorate_connections_cut_off_total', 'output')) - beforeCuts).toBe(10);
-    // What they got, if they look now, is the beginning of the right answer, cut off somewhere: nothing else.
+    // Each client received a truncated prefix of the correct reply, and nothing else.
     const answer = Buffer.from(`$${MIB}\r\n${value}\r\n`);
     for (const client of slow) {
       client.read();
@@ -195,7 +195,7 @@ describe('a live RESP port', () => {
     }
   });
 
-  it('E97 one connection above the limit is told so and closed; places come back', async () => {
+  it('E97 a connection over the limit gets an error and is closed, and closed connections free up capacity', async () => {
     const early = await connectPolite();
     await untilClients(early, 1);
     const idle: Promise<RawClient>[] = [];
@@ -214,7 +214,7 @@ describe('a live RESP port', () => {
     await expectServes(again);
   });
 
-  it('E97 half commands, half-closed and silent connections hold up nobody, and cost a place at most', async () => {
+  it('E97 partial commands and half-closed or silent connections block no other client, and only count toward the limit', async () => {
     const other = await connectPolite();
     await untilClients(other, 1);
     const slow = await Promise.all(Array.from({ length: 90 }, () => RawClient.open(node.ports.resp)));
@@ -229,14 +229,14 @@ describe('a live RESP port', () => {
     expect(ended.map((client) => client.text)).toEqual(ended.map(() => '+PONG\r\n'));
     await untilClients(other, 61);
     await expectServes(other);
-    // A slow one that goes on, byte by byte, gets its answer as any other.
+    // A slow client that sends byte by byte still gets its reply.
     const patient = slow[0] as RawClient;
     for (const byte of 'T\r\n$6\r\nabsent\r\n') patient.socket.write(byte);
     await until(() => patient.text !== '', 'the patient one is answered');
     expect(patient.text).toBe('$-1\r\n');
   });
 
-  it('E97 a storm of 2,000 connections leaves a node that serves', async () => {
+  it('E97 a node still serves after a storm of 2,000 connections', async () => {
     const other = await connectPolite();
     const storm = Array.from({ length: 2000 }, () => {
       const socket = net.connect(node.ports.resp, '127.0.0.1', () => socket.write('*1\r\n$4\r\nPING\r\n'));
@@ -253,7 +253,7 @@ describe('a live RESP port', () => {
     const answers = await Promise.all(storm);
     const count = (text: string): number => answers.filter((answer) => answer === text).length;
     const told = count('-ERR max number of clients reached\r\n');
-    // A connection that is refused while its PING is on the way may be reset before it reads why.
+    // A connection that is rejected while its PING is in flight may be reset before it reads the error.
     expect(count('+PONG\r\n') + told + count('')).toBe(2000);
     expect(count('+PONG\r\n')).toBeGreaterThan(0);
     await expectServes(other);

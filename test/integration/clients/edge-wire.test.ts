@@ -1,4 +1,7 @@
-/** Peers and gRPC clients that mean harm, on a live node's ports: bounded memory, their own connection, nobody else's. */
+/**
+ * Tests malicious peers and gRPC clients against a live node. Memory stays bounded, and only their own connections are
+ * affected.
+ */
 import http2 from 'node:http2';
 import net from 'node:net';
 import { gzipSync } from 'node:zlib';
@@ -53,7 +56,7 @@ async function raw(): Promise<RawHttp2> {
   return connection;
 }
 
-/** Every door still opens, and the process is the same. */
+/** Checks that every listener still works and that the process hasn't restarted. */
 async function expectServes(): Promise<void> {
   expect(isAlive(node.running?.pid ?? 0)).toBe(true);
   expect((await statusOf(sandbox, node.grpc))?.ready).toBe(true);
@@ -75,7 +78,7 @@ function call(
   headers: Readonly<Record<string, string>> = {},
 ): Promise<Answer> {
   const session = http2.connect(`http://${node.grpc}`);
-  session.on('error', () => undefined); // told by the stream
+  session.on('error', () => undefined); // reported by the stream
   opened.push({ close: () => session.destroy() });
   return new Promise((resolve) => {
     let answer: Answer = { status: 'none', message: '' };
@@ -113,7 +116,7 @@ async function untilGone(connection: RawHttp2): Promise<void> {
 }
 
 describe('the gRPC port', () => {
-  it('E98 a message above the limit is refused when it is announced, and so is one that only inflates above it', async () => {
+  it('E98 a message over the limit is rejected by its announced size, or by its size after decompression', async () => {
     const beforeBytes = residentBytes(node);
     const announced = await call(STATUS_PATH, [prefix(17 * MIB), Buffer.alloc(1000)]);
     expect(announced.status).toBe(RESOURCE_EXHAUSTED);
@@ -122,7 +125,7 @@ describe('the gRPC port', () => {
     const inflated = await call(STATUS_PATH, [prefix(bomb.length, true), bomb], { 'grpc-encoding': 'gzip' });
     expect(inflated.status).toBe(RESOURCE_EXHAUSTED);
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(200 * MIB);
-    // The same way in, with something small, works: it is the size that was refused.
+    // A small message succeeds on the same path, so the rejection was due to the size.
     const small = gzipSync(Buffer.alloc(0));
     const fine = await call(STATUS_PATH, [prefix(small.length, true), small], { 'grpc-encoding': 'gzip' });
     expect(fine.status).toBe('0');
@@ -138,13 +141,13 @@ describe('the gRPC port', () => {
       http2Frame(FrameType.headers, FrameFlag.endHeaders, 1, headerBlock(grpcHeaders(STATUS_PATH))),
     );
     await connection.send(http2Frame(FrameType.data, 0, 1, prefix(15 * MIB)));
-    // What the windows allow may come; a connection that sends on without leave is ended.
+    // A connection that exceeds its flow control window is closed.
     for (let i = 0; i < 100 && !connection.isOver; i++) await connection.send(many);
     await expectServes();
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 a hundred thousand calls that are reset at once cost their connection, not the node', async () => {
+  it('E98 a hundred thousand immediately reset calls affect only their own connection', async () => {
     const beforeBytes = residentBytes(node);
     const connection = await raw();
     const block = headerBlock(grpcHeaders(STATUS_PATH));
@@ -165,7 +168,7 @@ describe('the gRPC port', () => {
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 headers that never end cost their connection, not the node', async () => {
+  it('E98 endless headers affect only their own connection', async () => {
     const beforeBytes = residentBytes(node);
     const connection = await raw();
     await connection.send(http2Frame(FrameType.headers, 0, 1, headerBlock(grpcHeaders(STATUS_PATH))));
@@ -180,7 +183,7 @@ describe('the gRPC port', () => {
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 bytes that are no HTTP/2 cost their connection, not the node', async () => {
+  it('E98 invalid HTTP/2 affects only its own connection', async () => {
     const prng = new Prng(98);
     const garbage = [
       Buffer.from('GET / HTTP/1.1\r\nhost: x\r\n\r\n'),
@@ -192,7 +195,7 @@ describe('the gRPC port', () => {
   });
 });
 
-/** A stranger says something; resolves once the node closed the connection. */
+/** Sends bytes as an unknown peer, and resolves once the node closes the connection. */
 function untilClosed(port: number, bytes: Uint8Array): Promise<void> {
   return new Promise((resolve) => {
     const socket = net.connect(port, '127.0.0.1');
@@ -205,7 +208,7 @@ function untilClosed(port: number, bytes: Uint8Array): Promise<void> {
 }
 
 describe('the peer port', () => {
-  it('E100 garbage, a length without end and silence close that connection, and the node goes on', async () => {
+  it('E100 garbage, an oversized length and silence each close the connection, and the node keeps serving', async () => {
     const beforeBytes = residentBytes(node);
     const beforeRefused = await figureOf(node, 'quorate_peer_authentication_failures_total');
     const prng = new Prng(100);
@@ -220,7 +223,7 @@ describe('the peer port', () => {
     for (let round = 0; round < 20; round++) {
       await Promise.all(garbage.map((bytes) => untilClosed(node.ports.peer, bytes)));
     }
-    // Strangers that say nothing are dropped, however many they are.
+    // Silent unknown peers are dropped, no matter how many there are.
     await Promise.all(Array.from({ length: 400 }, () => untilClosed(node.ports.peer, new Uint8Array(0))));
     expect(
       (await figureOf(node, 'quorate_peer_authentication_failures_total')) - beforeRefused,

@@ -1,6 +1,6 @@
 /**
- * The cache over real gRPC on three real nodes, with a client made from the protos: every call, a long stream, errors
- * with their details, cancelled and expired calls, limits, health and reflection.
+ * Tests the cache over gRPC on three real nodes, with a client generated from the protos: every call, a long stream,
+ * error details, canceled and expired calls, limits, health and reflection.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -77,8 +77,8 @@ async function settled(): Promise<void> {
   }
 }
 
-describe('gRPC before the cluster is there', () => {
-  it('is refused with a reason, and told as not serving', async () => {
+describe('gRPC before the cluster exists', () => {
+  it('rejects calls with a reason, and reports that it is not serving', async () => {
     const { code, error } = await client().call('Get', { key: key('k') });
     expect(code).toBe('UNAVAILABLE');
     expect(error).toMatchObject({ reason: 'REASON_NOT_INITIALISED' });
@@ -91,7 +91,7 @@ describe('gRPC before the cluster is there', () => {
 });
 
 describe('gRPC on a cluster of three', () => {
-  it('tells its watchers of health that it serves now', async () => {
+  it('notifies health watchers that it is serving', async () => {
     const told: string[] = [];
     const watch = client().watchHealth('quorate.v1.Cache');
     watch.on('data', (message: { status: string }) => told.push(message.status));
@@ -175,7 +175,7 @@ describe('gRPC on a cluster of three', () => {
     expect(await client().call('Call', call('PING'))).toMatchObject({ code: 'INVALID_ARGUMENT' });
   });
 
-  it('tells the shard map, and its watchers of a new leader', async () => {
+  it('returns the shard map, and notifies watchers of a new leader', async () => {
     const map = await ok('GetShardMap', {});
     expect((map['nodes'] as Fields[]).map((one) => one['grpc']).sort()).toEqual(
       nodes.map((one) => one.grpc).sort(),
@@ -241,12 +241,12 @@ describe('gRPC on a cluster of three', () => {
       return Number(String(result['value']) || '0') !== number;
     });
     expect(wrong.slice(0, WRONG_SHOWN).map(([id, number]) => [number, results.get(id)])).toEqual([]);
-    // What another node leads was forwarded, and the client told where to go.
+    // Requests for other leaders were forwarded, and the client got routing hints.
     expect(hints.size).toBeGreaterThan(0);
     await settled();
   });
 
-  it('E99 leaves nothing of cancelled and expired calls, whose writes may yet commit', async () => {
+  it('E99 cleans up canceled and expired calls, whose writes may still commit', async () => {
     const outcomes: Promise<{ code: string }>[] = [];
     for (let i = 0; i < 200; i++) {
       const request = { key: key(`e99:${i}`), value: key('v') };
@@ -277,7 +277,7 @@ describe('gRPC on a cluster of three', () => {
     }
   });
 
-  it('tells failures with their reason in the trailer', async () => {
+  it('reports the reason for a failure in the trailer', async () => {
     await ok('Set', { key: key('text'), value: key('abc') });
     const notANumber = await client().call('Increment', { key: key('text'), delta: 1 });
     expect(notANumber).toMatchObject({
@@ -294,7 +294,7 @@ describe('gRPC on a cluster of three', () => {
     expect(tooLarge).toMatchObject({ code: 'INVALID_ARGUMENT', error: { reason: 'REASON_TOO_LARGE' } });
   });
 
-  it('E98 refuses a message over the limit as RESOURCE_EXHAUSTED, and serves on', async () => {
+  it('E98 rejects a message over the limit with RESOURCE_EXHAUSTED, and keeps serving', async () => {
     const { code } = await client().call('Set', { key: key('k'), value: Buffer.alloc(17 * MIB) });
     expect(code).toBe('RESOURCE_EXHAUSTED');
     expect(await ok('Get', { key: key('text') })).toMatchObject({ found: true });
@@ -307,7 +307,7 @@ describe('gRPC on a cluster of three', () => {
     expect(Buffer.compare(read['value'] as Buffer, value)).toBe(0);
   });
 
-  it('names its services to a client that has no protos', async () => {
+  it('lists its services through reflection', async () => {
     const services = await reflectedServices(node().grpc);
     for (const name of [
       'quorate.v1.Cache',
@@ -328,7 +328,7 @@ describe('gRPC on a cluster of three', () => {
     expect(await figureOf(node(), 'quorate_cache_get_hits_total')).toBeGreaterThan(0);
   });
 
-  it('stops in order with streams open', async () => {
+  it('shuts down gracefully with open streams', async () => {
     const last = nodes[2] as ServerNode;
     const stream = (clients[2] as GrpcClient).pipeline();
     let code = -1;

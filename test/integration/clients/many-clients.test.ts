@@ -1,4 +1,7 @@
-/** More clients than the process may have open files: the node refuses some, tells it, and goes on writing its log. */
+/**
+ * With more clients than the open file limit allows, the node rejects some, reports the problem, and keeps writing its
+ * log.
+ */
 import net from 'node:net';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -42,7 +45,7 @@ function connectIdle(port: number): IdleClient {
 }
 
 it(
-  'E149 clients beyond the limit of open files are refused in Redis’ words, and writes go on',
+  'E149 clients beyond the open file limit are rejected with the Redis error, and writes continue',
   { timeout: 120_000 },
   async () => {
     const writer = await RespClient.connect(node.resp);
@@ -55,7 +58,7 @@ it(
     for (const { heard } of refused()) expect(heard).toBe('-ERR max number of clients reached\r\n');
     expect(refused().length).toBeLessThan(clients.length - OPEN_FILES_MAX / 4);
     expect(node.running?.isEnded).toBe(false);
-    // Administrators still come in, and the node says what is wrong.
+    // Administrators can still connect, and the node reports the problem.
     expect((await sandbox.run('status', '--endpoint', node.grpc)).code).toBe(0);
     expect(
       await figureOf(node, 'quorate_connections_rejected_total', 'reason="open_files"'),

@@ -1,7 +1,7 @@
 /**
- * A read hit makes nothing for the garbage collector: what it copies goes into the answer's buffer, which is there. Counted as
- * growth of the heap over many reads; one small object a read, of 16 bytes at least, would show. Here and not among the unit
- * tests, since those share a process: how the engine compiles reads there depends on what other tests did with them.
+ * Checks that a read hit allocates nothing, by measuring heap growth over many reads. Even one 16-byte object per read
+ * would show. This isn't a unit test because unit tests share a process, where other tests affect how V8 compiles
+ * reads.
  */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../src/base/index.js';
@@ -9,7 +9,7 @@ import { cmd, KvDriver } from '../../unit/kv/kv-driver.js';
 
 const KEYS = 1000;
 const READS = 20_000;
-/** A collection in between makes a round say nothing: the middle of some says it. */
+/** A garbage collection invalidates a round, so the test uses the median of several rounds. */
 const ROUNDS = 25;
 const BYTES_A_READ_MAX = 2;
 
@@ -38,7 +38,7 @@ test('a read hit allocates nothing', () => {
     if (kv.read(get, 0, get.length, nowMs, out) !== 'done' || out.length < 16) throw new Error('no hit');
   };
   expect(heapBytesARead(hit)).toBeLessThan(BYTES_A_READ_MAX);
-  // The measure itself: one object a read is seen.
+  // Check that the measurement detects one object per read.
   const kept: unknown[] = [null];
   const wasteful = (i: number): void => {
     hit(i);

@@ -1,6 +1,6 @@
 /**
- * A node is killed with SIGKILL while stock Redis clients write: ioredis and node-redis, each plain through a node that
- * stays and as a Cluster client. Every client goes on by itself, and what was acknowledged to it is there afterwards.
+ * Kills a node with SIGKILL while ioredis and node-redis write, each as a standalone client of a surviving node and as
+ * a Cluster client. Every client must recover on its own, and no acknowledged write may be lost.
  */
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
@@ -18,9 +18,9 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 const SHARDS = 8;
 /** Acknowledged by each client before the kill, and again after it. */
 const WRITES_MIN = 50;
-/** Writes that a client has under way at a time. */
+/** Writes in flight per client. */
 const LANES = 4;
-/** On a busy machine a test must not fail for the machine's sake. */
+/** Generous, so that a busy machine doesn't fail the test. */
 const GOES_ON_MS_MAX = 35_000;
 
 let sandbox: Sandbox;
@@ -39,7 +39,7 @@ interface Client {
   close(): void;
 }
 
-/** Writes each key once, whatever becomes of it, until told to stop. Keeps what was acknowledged. */
+/** Tries each key once until stopped, and records the acknowledged writes. */
 class Writer {
   readonly acknowledged: string[] = [];
   readonly failures = new Map<string, number>();
@@ -99,7 +99,7 @@ async function connectAll(seeds: readonly ServerNode[], plain: ServerNode): Prom
   ];
 }
 
-it('clients of both kinds go on when a leader is killed, and no acknowledged write is lost', async () => {
+it('standalone and Cluster clients recover when a leader is killed, and no acknowledged write is lost', async () => {
   const [killed, plain] = nodes;
   if (!killed || !plain) throw new Error('no nodes');
   const before = await RespClient.connect(killed.moved);

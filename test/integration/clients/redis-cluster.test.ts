@@ -81,7 +81,7 @@ describe.skipIf(!HAS_TOOLS)(
       expect(plain).toContain('MOVED ');
     });
 
-    it('redis-cli --cluster check finds every slot covered, all nodes of one mind', async () => {
+    it('redis-cli --cluster check finds that all slots are covered and all nodes agree', async () => {
       const out = await runTool('redis-cli', ['--cluster', 'check', nodeAt(1).moved], '');
       expect(out).toContain('All nodes agree about slots configuration.');
       expect(out).toContain('All 16384 slots covered.');
@@ -208,7 +208,7 @@ describe('CLUSTER COUNTKEYSINSLOT', () => {
 });
 
 describe('a node that comes back', () => {
-  it('with another moved listener tells the cluster, and others send clients there', async () => {
+  it('announces its new moved listener, and other nodes redirect clients to it', async () => {
     const node = nodeAt(2);
     const id = await myId(node.resp);
     await node.kill('SIGTERM');

@@ -172,7 +172,7 @@ describe('@quorate/client', () => {
     expect(await runFile(withClient, 'readme.mjs', text)).toEqual({ code: 0, out, err: '' });
   });
 
-  it('is required, also by a loader that can not require ES modules', async () => {
+  it('can be required, even by a loader that cannot require ES modules', async () => {
     const flag = '--no-experimental-require-module';
     expect(await runFile(withClient, 'required.cjs', requiring('@quorate/client'), flag)).toEqual(USED);
   });
@@ -236,12 +236,12 @@ describe('quorate', () => {
     });
   });
 
-  it('is entered only by its entries', async () => {
+  it('can be imported only through its entry points', async () => {
     const { err } = await runFile(withBoth, 'wrong.mjs', `import 'quorate/dist/src/sdk.js';`);
     expect(err).toContain('ERR_PACKAGE_PATH_NOT_EXPORTED');
   });
 
-  it('shares its classes of errors with both builds of @quorate/client', async () => {
+  it('shares its error classes with both builds of @quorate/client', async () => {
     const text = `
       import { createRequire } from 'node:module';
       const copies = [await import('quorate/client'), await import('@quorate/client'), createRequire(import.meta.url)('@quorate/client')];

@@ -86,7 +86,7 @@ describe('every method', () => {
     expect(await cache.compareAndSet('c', 0, '5')).toMatchObject({ applied: true });
   });
 
-  it('counts, and tells what is no number', async () => {
+  it('increments, and reports non-numeric values', async () => {
     expect(await cache.increment('n')).toBe(1);
     expect(await cache.increment('n', -3)).toBe(-2);
     expect(await cache.increment('big', 9_007_199_254_740_993n)).toBe(9_007_199_254_740_993n);
@@ -95,7 +95,7 @@ describe('every method', () => {
     await expect(cache.increment('word')).rejects.toMatchObject({ code: 'NOT_A_NUMBER', retry: 'never' });
   });
 
-  it('gives and takes times to live', async () => {
+  it('sets and removes TTLs', async () => {
     await cache.set('t', 'v', { ttl: '30s' });
     const left = (await cache.getEntry('t'))?.ttlMs ?? 0;
     expect(left).toBeGreaterThan(20_000);
@@ -149,7 +149,7 @@ describe('every method', () => {
     expect(await read).toBe('499');
   });
 
-  it('connects by one endpoint of which another is gone', async () => {
+  it('connects when one of its endpoints is down', async () => {
     const other = await connect({ endpoints: ['127.0.0.1:1', nodes[1]?.grpc ?? ''] });
     await other.set('through', 'other');
     expect(await cache.get('through', { as: 'string' })).toBe('other');
@@ -158,7 +158,7 @@ describe('every method', () => {
 });
 
 describe('large calls', () => {
-  it('E162 reads far more in one call than a connection may have unread', async () => {
+  it('E162 reads far more in one call than the output limit of a connection', async () => {
     const value = new Uint8Array(100_000).fill(7);
     const keys = Array.from({ length: 1000 }, (_, i) => `large:${i}`);
     await cache.setMany(keys.map((key) => [key, value] as const));
@@ -169,7 +169,7 @@ describe('large calls', () => {
     await cache.deleteMany(keys);
   }, 120_000);
 
-  it('E163 writes more items in one call than may wait by themselves', async () => {
+  it('E163 writes more items in one call than the limit on pending operations', async () => {
     const items = Array.from({ length: 150_000 }, (_, i) => [`bulk:${i}`, 'v'] as const);
     expect(await cache.setMany(items)).toHaveLength(items.length);
   }, 120_000);

@@ -66,7 +66,7 @@ it('listens where its settings say, and leaves the process alone', async () => {
   });
 });
 
-it('answers the calls under way before it stops', async () => {
+it('finishes the calls in flight before it stops', async () => {
   const node = await start();
   const writes = Array.from({ length: 100 }, () => node.client.increment('count'));
   await writes[0];
@@ -88,7 +88,7 @@ it('refuses a data directory that is in use, also by another name, and does not 
   await client.set('k', 'v');
 });
 
-it('tells the application when its data directory is gone', async () => {
+it('notifies the application when its data directory is gone', async () => {
   const node = await start();
   renameSync(path.join(folder, 'data'), path.join(folder, 'moved'));
   expect(await node.ended).toMatchObject({ code: 'UNAVAILABLE', details: { reason: 'disk' } });
@@ -96,7 +96,7 @@ it('tells the application when its data directory is gone', async () => {
   await expect(fetch(`${node.httpUrl}/healthz`)).rejects.toThrow();
 });
 
-it('ends alone when its code throws, and has all that it acknowledged at the next start', async () => {
+it('stops without ending the process when its code throws, and has every acknowledged write after a restart', async () => {
   const node = await start();
   await node.client.set('k', 'v');
   const bug = new Error('a broken invariant');

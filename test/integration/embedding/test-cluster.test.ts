@@ -54,7 +54,7 @@ describe('a test cluster', () => {
     expect(await withRedis(cluster, (redis) => redis.eval('return 6 * 7', 0))).toBe(42);
   });
 
-  it('cuts the connections of a killed leader, and goes on without it', async () => {
+  it('closes the connections of a killed leader, and continues without it', async () => {
     await cache.set('k', 'before');
     const leader = await cluster.leaderOf('k');
     await withRedis(leader, async (redis) => {
@@ -98,7 +98,7 @@ describe('a test cluster', () => {
     await expect.poll(() => withRedis(isolated, (redis) => redis.get('p')), { timeout: 60_000 }).toBe('new');
   });
 
-  it('stops a node in order', async () => {
+  it('shuts down a node gracefully', async () => {
     const leader = await cluster.leaderOf('k');
     await cluster.stop(leader);
     expect(leader.isRunning).toBe(false);
@@ -106,7 +106,7 @@ describe('a test cluster', () => {
     await cluster.restart(leader);
   });
 
-  it('refuses what is no node of it, and a node on two sides', async () => {
+  it('rejects an unknown node, and a node on both sides of a partition', async () => {
     await expect(cluster.kill(4)).rejects.toThrow(
       'node: expected one of cluster.nodes, or an id from 1 to 3',
     );
@@ -125,7 +125,7 @@ describe('the clock of a test cluster', () => {
   });
   afterAll(() => cluster.close());
 
-  it('ends times to live, and only those that are over', async () => {
+  it('expires only the keys whose TTL has passed', async () => {
     await cache.set('short', 'v', { ttl: '10m' });
     await cache.set('long', 'v', { ttl: '1h' });
     await cache.set('dated', 'v', { expireAt: cluster.clock.now() + 1_200_000 });
@@ -148,7 +148,7 @@ describe('the clock of a test cluster', () => {
       const sessions = (): Promise<number> => cache.set('k', 'v').then(() => sumOf(cluster, 'sessions'));
       await expect.poll(sessions, { timeout: 60_000 }).toBe(9);
     }
-    // A node would judge a step of its clock after a second. This item ends later, by real time.
+    // A node would evaluate a clock jump after one second. This item expires later than that in real time.
     await cache.set('second', 'v', { ttl: '1500ms' });
     await expect.poll(() => cache.get('second'), { timeout: 60_000 }).toBeUndefined();
     expect(await sumOf(cluster, 'raft_elections_total')).toBe(elections);

@@ -14,7 +14,7 @@ interface Login {
 const GUEST: Login = { user: null, cookie: '' };
 
 export class Customers {
-  /** A request that is under way stands here with status 503, since its outcome is not known. */
+  /** A request in flight is recorded with status 503, since its outcome is unknown. */
   readonly history: Exchange[] = [];
   private isStopped = false;
   private cents = FIRST_TEA_CENTS;
@@ -41,7 +41,7 @@ export class Customers {
     this.ended.catch(() => undefined);
   }
 
-  /** Resolves when no request is under way. Rejects if a server has not answered one. */
+  /** Resolves when no request is in flight. Rejects if a server failed to respond. */
   async stop(): Promise<void> {
     this.isStopped = true;
     await this.ended;

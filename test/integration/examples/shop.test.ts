@@ -107,7 +107,7 @@ it('the database refuses a holder of the lock after a later one has read the row
   expect(out).toBe('another process now holds the lock on teapot, 3');
 });
 
-it('a shop with a fault of each kind is found out', async () => {
+it('the checker detects each kind of planted fault', async () => {
   const shop = path.join(folder, 'faulty');
   cpSync('examples/shop', shop, { recursive: true });
   mkdirSync(path.join(shop, 'node_modules'));

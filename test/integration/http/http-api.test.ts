@@ -185,7 +185,7 @@ describe('keys', () => {
     expect(found).toEqual(new Set(keys));
   });
 
-  it('are watched, and a watch goes on at another node without a gap', async () => {
+  it('are watched, and a watch resumes on another node without a gap', async () => {
     const { body: events } = await api.call<Events>('watchKeys', { prefix: 'w:', values: true });
     await readUntil(events, ({ event }) => event === 'ready');
     await api.call('putKey', { key: 'w:1', body: 'line\nbreak' });
@@ -231,7 +231,7 @@ describe('administration', () => {
     });
   });
 
-  it('G5 refuses a misspelt field, and a number out of range', async () => {
+  it('G5 rejects a misspelled field and an out-of-range number', async () => {
     for (const body of [
       { node: 2, dryrun: true },
       { node: 2 ** 32 },
@@ -331,7 +331,7 @@ describe('data', () => {
 });
 
 describe('access', () => {
-  it('G3 is refused to pages of other origins, and under foreign names', async () => {
+  it('G3 rejects other origins and unknown host names', async () => {
     expect(await statusWith({})).toBe(200);
     expect(await statusWith({ origin: 'https://evil.example' })).toBe(403);
     expect(await statusWith({ host: 'evil.example' })).toBe(403);
@@ -345,7 +345,7 @@ describe('access', () => {
     expect(await statusWith({}, 'POST', '/metrics')).toBe(405);
   });
 
-  it('G1 follows the rights and quotas of users, and is recorded', async () => {
+  it('G1 enforces user permissions and quotas, and is audited', async () => {
     await api.call('usersAddUser', { body: { name: 'root', rules: ['on', '>secret', 'role=admin'] } });
     await api.call('usersAddUser', { body: { name: 'shop', rules: ['on', '+get', '+set', '~cart:*'] } });
     const { body: made } = await api.call('usersCreateToken', {

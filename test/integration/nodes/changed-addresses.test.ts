@@ -1,4 +1,4 @@
-/** Nodes of a real cluster come back at other ports, and nobody tells them where the others are. */
+/** Nodes of a real cluster restart on different ports and have to find each other on their own. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import {

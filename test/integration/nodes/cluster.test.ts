@@ -17,7 +17,7 @@ import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-
 const SHARDS = 8;
 /** One key for each of these lands in every shard with near certainty. */
 const PROBE_KEYS = 400;
-/** On a busy machine a test must not fail for the machine's sake; the figure itself is printed. */
+/** Generous, so that a busy machine doesn't fail the test. The measured time is printed. */
 const WRITABLE_AGAIN_MS_MAX = 10_000;
 const READ_BATCH = 500;
 const RETRY_MS = 10_000;
@@ -79,7 +79,7 @@ class Writer {
   }
 }
 
-/** Reads all keys through one node. "Try again" is asked again for a while, as any client does; a wrong answer never. */
+/** Reads all keys through one node. Retryable errors are retried for a while, but a wrong value fails immediately. */
 async function expectAll(node: ServerNode, written: ReadonlyMap<string, string>): Promise<void> {
   const client = await RespClient.connect(node.resp);
   const endMs = performance.now() + RETRY_MS;
@@ -132,7 +132,7 @@ describe('three processes', () => {
         .slice(0, 2)
         .map((node) => sandbox.run('init', '--endpoint', node.grpc, '--shards', String(SHARDS), '--json')),
     );
-    // One founds it. The other is refused, or told of the same cluster.
+    // One init creates the cluster. The other is rejected or returns the same cluster.
     expect(inits.filter((init) => init.code === 0).length).toBeGreaterThanOrEqual(1);
     await allReady();
     const statuses = await Promise.all(nodes.map((node) => statusOf(sandbox, node.grpc)));
@@ -183,7 +183,7 @@ describe('three processes', () => {
     await writableAgainMs(nodes[2] as ServerNode);
   });
 
-  it('stop in order when asked, and start again from their directories alone', async () => {
+  it('shut down gracefully, and restart from their data directories alone', async () => {
     for (const { code } of await Promise.all(nodes.map((node) => node.kill('SIGTERM')))) expect(code).toBe(0);
     for (const node of nodes) node.start();
     await allReady();

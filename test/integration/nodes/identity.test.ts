@@ -1,6 +1,6 @@
 /**
- * Who may be a node: old and second copies of a data directory, and removed nodes, end by themselves and say why; a node
- * that is removed while it runs ends in order. On three processes, of which node 3 is the one that goes wrong.
+ * Tests node identity on three processes, with node 3 as the faulty one. Stale or duplicate data directories and
+ * removed nodes must exit with an explanation. A node that is removed while running shuts down gracefully.
  */
 import { cpSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -63,7 +63,7 @@ const ELSEWHERE = [
   '127.0.0.1:0',
 ];
 
-it('E121 a second copy of a running node ends with 78, at every start; the node goes on', async () => {
+it('E121 a second copy of a running node exits with 78 at every start, and the node keeps running', async () => {
   await third.kill('SIGTERM');
   const second = copyAs('second');
   copyAs('old');
@@ -76,7 +76,7 @@ it('E121 a second copy of a running node ends with 78, at every start; the node 
   expect(await isReady(third)).toBe(true);
 });
 
-it('E121 a copy that was taken while the node ran ends with 78, at every start; the node goes on', async () => {
+it('E121 a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
   const live = copyAs('live');
   const startOfThird = third.running;
   for (let start = 1; start <= 2; start++) {
@@ -88,7 +88,7 @@ it('E121 a copy that was taken while the node ran ends with 78, at every start; 
   expect([third.running === startOfThird, startOfThird?.isEnded]).toEqual([true, false]);
 });
 
-it('E121 a node that is restored from an old backup ends with 78, also after all nodes were restarted', async () => {
+it('E121 a node restored from an old backup exits with 78, even after all nodes have restarted', async () => {
   await third.kill('SIGTERM');
   await restart(third);
   for (const node of nodes) await node.kill();
@@ -100,7 +100,7 @@ it('E121 a node that is restored from an old backup ends with 78, also after all
 });
 
 it(
-  'a node that is removed ends with 0; when it comes back, or an old copy of it, it is refused by name',
+  'a removed node exits with 0, and it and its old copies are rejected with a specific error afterward',
   async () => {
     await third.kill('SIGTERM');
     copyAs('stale');

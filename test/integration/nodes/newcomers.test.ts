@@ -1,6 +1,6 @@
 /**
- * Nodes that come later, and nodes that come back elsewhere: a newcomer is known, routes every key and holds nothing;
- * a node with other addresses tells the meta group, and the others find it there.
+ * Tests nodes that join later or change addresses. A new node is registered and routes every key, but holds no
+ * replicas. A node with new addresses reports them to the meta group, so that its peers can reach it.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -36,8 +36,8 @@ async function writeAndRead(through: string, round: string): Promise<void> {
   }
 }
 
-describe('newcomers and movers', () => {
-  it('a node that joins after the birth gets the next id, routes every key and holds no replica', async () => {
+describe('new nodes and changed addresses', () => {
+  it('a node that joins after bootstrap gets the next id, routes every key and holds no replica', async () => {
     nodes = await createNodes(sandbox, 4);
     const founders = nodes.slice(0, 3);
     for (const node of founders) node.start();

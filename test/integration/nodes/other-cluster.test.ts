@@ -19,9 +19,9 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-it('E48 a node of one cluster that is told to join another is refused, and tells both ids', async () => {
+it('E48 a node that tries to join a different cluster is rejected, and reports both cluster ids', async () => {
   const [a, b] = (await createNodes(sandbox, 2, ['--shards', '1', '--single'])) as [ServerNode, ServerNode];
-  // Each founds a cluster of its own.
+  // Each node creates its own cluster.
   const flagsOf = (node: ServerNode): string[] =>
     (['grpc', 'peer', 'resp', 'http'] as const).flatMap((name) => [
       `--${name}`,

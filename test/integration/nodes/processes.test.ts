@@ -1,4 +1,4 @@
-/** `quorate server --processes`: one server through its whole life, with real processes. Each test goes on from the one before. */
+/** Tests the lifecycle of `quorate server --processes` with real processes. Each test builds on the previous one. */
 import { readdirSync } from 'node:fs';
 import { Cluster } from 'ioredis';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';

@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-it('E171 a server whose data directory is removed ends with 74, and says why', async () => {
+it('E171 a server whose data directory is removed exits with 74 and reports why', async () => {
   const { running, folder } = node;
   if (running === null) throw new Error('it does not run');
   // Else the node may create a file meanwhile, and the folder can't be removed.

@@ -1,6 +1,6 @@
 /**
- * A node whose log lost something in the middle: its replicas are suspect, say so, never vote again under their ids,
- * and are replaced by fresh ones on the same node, while clients go on and nothing acknowledged is lost.
+ * When a node's log is corrupt in the middle, its replicas are reported as suspect, never vote again under their ids,
+ * and are replaced on the same node. Clients keep working, and no acknowledged write is lost.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -55,7 +55,7 @@ async function damageJournal(node: ServerNode, client: RespClient): Promise<void
   writeFileSync(file, journal);
 }
 
-it('E42 E62 E103 replicas that a damaged log made suspect are replaced by fresh ones, and nothing is lost', async () => {
+it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing is lost', async () => {
   // With this little memory, a segment of the journal has 512 KiB.
   const nodes = await createNodes(sandbox, 3, ['--memory-max', '128mb']);
   await startCluster(sandbox, nodes, SHARDS);

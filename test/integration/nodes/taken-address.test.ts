@@ -1,4 +1,6 @@
-/** A server that can't have one of its addresses says so when it starts, not when a cluster is founded that counts on it. */
+/**
+ * A server that can't bind one of its addresses must fail at startup, before a cluster is created that depends on it.
+ */
 import net from 'node:net';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
@@ -25,7 +27,7 @@ async function occupy(port: number): Promise<() => void> {
 }
 
 test.each(['peer', 'resp'] as const)(
-  'a taken %s port ends a server that waits for its cluster',
+  'a server that is waiting for its cluster exits if its %s port is in use',
   async (which) => {
     const [node] = (await createNodes(sandbox, 1)) as [ServerNode];
     const free = await occupy(node.ports[which]);
@@ -39,7 +41,7 @@ test.each(['peer', 'resp'] as const)(
   },
 );
 
-test('until there is a cluster Redis clients hear why nobody serves them, and then they are served', async () => {
+test('Redis clients get an explanatory error until the cluster exists, and are served afterward', async () => {
   const [node] = (await createNodes(sandbox, 1)) as [ServerNode];
   node.start();
   const isWaiting = async (): Promise<boolean> => (await statusOf(sandbox, node.grpc)) !== null;

@@ -1,6 +1,6 @@
 /**
- * The administrator's commands on real nodes: one comes, another is drained and then removed, seen to its end through the
- * very node that leaves.
+ * Runs admin commands on real nodes: one node joins, and another is drained and removed, with progress tracked through
+ * the leaving node.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -49,7 +49,7 @@ async function idOf({ grpc }: ServerNode): Promise<string> {
 }
 
 it(
-  'a node comes, another is emptied and leaves; what would be left with too few is refused',
+  'a node joins and another is drained and removed; a change that leaves too few nodes is rejected',
   async () => {
     const client = await RespClient.connect(at(1).resp);
     for (let n = 0; n < KEYS; n++) await client.call('SET', `k${n}`, `v${n}`);

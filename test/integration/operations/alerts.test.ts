@@ -1,6 +1,6 @@
 /**
- * The alert rules, evaluated by Prometheus' own tool (promtool, Debian's package prometheus): each fires once what it is about
- * has lasted for its time, and neither earlier nor just below its threshold.
+ * Evaluates the alert rules with promtool (Debian package prometheus). Each alert must fire once its condition has
+ * lasted long enough, but not earlier and not just below its threshold.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -15,7 +15,7 @@ import { hasTool } from '../../../chaos/processes/process-cluster.js';
 
 const RULES = path.resolve('deploy/prometheus/alerts.yml');
 const STEP_S = 15;
-/** Rules are looked at between two samples, as in life: what grew within a time is then an estimate, not a whole number. */
+/** Rules are evaluated between samples, as in production, so increases are extrapolated rather than whole numbers. */
 const LOOK_S = 7;
 
 interface Rule {
@@ -31,9 +31,9 @@ type Series = Readonly<Record<string, string>>;
 
 interface Case {
   readonly ill: Series;
-  /** As near to it as goes without an alert. */
+  /** Values just short of triggering the alert. */
   readonly well: Series;
-  /** Of the alert, besides its node. */
+  /** The alert's labels, other than the node. */
   readonly labels?: Readonly<Record<string, string>>;
 }
 
@@ -222,7 +222,7 @@ function playAlert(
 function playBoth(rule: Rule): object[] {
   const { ill, well, labels } = CASES[rule.alert] as Case;
   const holdsS = seconds(rule.for);
-  // Rates and counts begin to tell something after some samples; and a look between two of them.
+  // Rates and counts need several samples, and the evaluation falls between two samples.
   const firedS = holdsS + 2107;
   const early: [number, boolean][] = holdsS > 0 ? [[holdsS - STEP_S, false]] : [];
   return [

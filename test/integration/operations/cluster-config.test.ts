@@ -1,6 +1,6 @@
 /**
- * `quorate config` against three processes: settings of the whole cluster change at run time, on every node; what isn't
- * accepted is refused with what is, and changes nothing. And a budget that is smaller than one item.
+ * Runs `quorate config` against three processes. Cluster settings change at run time on every node, and invalid values
+ * are rejected with the accepted range. Also covers a budget smaller than one item.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -48,7 +48,7 @@ describe('quorate config', () => {
     await sandbox.close();
   });
 
-  it('lists what there is, what it accepts and what is in force', async () => {
+  it('lists the settings with their accepted and current values', async () => {
     const { code, out } = await config(0, 'list', '--json');
     const { settings: rows } = JSON.parse(out) as { settings: Row[] };
     expect([code, rows.map(({ name }) => name)]).toEqual([0, CLUSTER_SETTING_NAMES]);
@@ -65,7 +65,7 @@ describe('quorate config', () => {
     expect(await rowOf(2, 'eviction.policy')).toMatchObject({ value: 'lfu', default: false });
   });
 
-  it('sets a policy that every node goes by, and takes it back', async () => {
+  it('sets a policy on every node, and resets it', async () => {
     expect((await config(0, 'set', 'eviction.policy', 'lru')).out).toBe('eviction.policy = lru\n');
     for (const client of clients) {
       await until(async () => (await policyOf(client)).includes('allkeys-lru'), 'the node has the policy');
@@ -117,7 +117,7 @@ describe('quorate config', () => {
     expect(await rowOf(2, 'eviction.policy')).toMatchObject({ value: before.value });
   });
 
-  it('a budget that is smaller than an item refuses that item, and takes smaller ones', async () => {
+  it('a budget smaller than an item rejects that item, and accepts smaller ones', async () => {
     const [client] = clients as [RespClient];
     expect((await config(0, 'set', 'memory.max', '1mb', '--yes')).code).toBe(0);
     const set = async (length: number): Promise<string> => {
@@ -125,7 +125,7 @@ describe('quorate config', () => {
       return reply instanceof ReplyError ? reply.text : String(reply);
     };
     await until(async () => (await set(1_000_000)).includes('the command is too large'), 'it is too large');
-    // It may have been taken before the budget was in force, and nothing is evicted for others.
+    // The item may have been accepted before the budget took effect, and nothing is evicted for other items.
     await client.call('DEL', 'a');
     await until(async () => (await set(1000)) === 'OK', 'the smaller one has room');
     expect((await config(0, 'reset', 'memory.max')).code).toBe(0);

@@ -107,7 +107,7 @@ it('is understood by docker-compose, which needs no engine for that', (context) 
   expect(understood.services['n2']?.environment).toEqual(services['n2']?.environment);
 });
 
-it('becomes one cluster by its one init, serves, is healthy, and ends when asked', async () => {
+it('forms a cluster with one init, serves, passes health checks, and shuts down on request', async () => {
   expect(await start('token').ended).toMatchObject({ code: 0 });
   for (const [i, name] of NODES.entries()) {
     const { grpc, peer, resp, http } = ports[i] as Ports;
@@ -139,7 +139,7 @@ it('becomes one cluster by its one init, serves, is healthy, and ends when asked
   expect(ended.map(({ code }) => code)).toEqual([0, 0, 0]);
 });
 
-it('writes nowhere but to its data directory: all else may be read-only', (context) => {
+it('writes only to its data directory, so everything else can be read-only', (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
   const calls = readFileSync(sandbox.path('calls'), 'utf8').split('\n');
   const changed = calls

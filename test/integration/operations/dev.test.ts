@@ -42,7 +42,7 @@ function devJson(folder = 'dev'): DevJson {
 }
 
 describe('quorate dev', () => {
-  it('is ready, serves through every node, survives a restart, and ends all in order', async () => {
+  it('becomes ready, serves through every node, survives a restart, and shuts down gracefully', async () => {
     const words = ['dev', '--data', 'dev', '--shards', '16', ...bases];
     const first = sandbox.start(words);
     await first.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
@@ -74,7 +74,7 @@ describe('quorate dev', () => {
     await second.kill('SIGTERM');
   });
 
-  it('E153 finds itself again with other ports for everything', async () => {
+  it('E153 restarts with all ports changed', async () => {
     const words = ['dev', '--data', 'dev', '--shards', '4'];
     const first = sandbox.start([...words, ...bases]);
     await first.untilPrinted('quorate: ready, 3 nodes, 4 shards\n');
@@ -94,7 +94,7 @@ describe('quorate dev', () => {
     await second.kill('SIGINT');
   });
 
-  it('E159 tells of a node that died, keeps the others, and its children end when it is killed', async () => {
+  it('E159 reports a dead node and keeps the others running, and its children exit when it is killed', async () => {
     const dev = sandbox.start(['dev', '--shards', '4', ...bases]);
     await dev.untilPrinted('quorate: ready, 3 nodes, 4 shards\n');
     const { nodes } = devJson('data/dev');

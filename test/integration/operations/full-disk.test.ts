@@ -31,7 +31,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-/** Mounts a disk of its own where the node will write, and tells the path that leads there from outside. */
+/** Mounts a separate disk for the node's data, and returns its path as seen from outside the namespace. */
 async function giveSmallDisk(node: ServerNode): Promise<string> {
   mkdirSync(node.folder);
   const [program = '', ...words] = UNSHARE;
@@ -58,7 +58,7 @@ function fill(file: string): void {
 }
 
 it(
-  'a node whose disk is full ends with 74, comes back once there is room, and has all that was acknowledged',
+  'a node with a full disk exits with 74, restarts once there is space, and has every acknowledged write',
   async (context) => {
     if (!hasNamespaces) context.skip('this machine gives no namespaces of mounts');
     const nodes = await createNodes(sandbox, 3, SETTINGS);
@@ -83,7 +83,7 @@ it(
     await untilReady(full, 'the node is back');
     const diagnosis = (): ReturnType<Sandbox['run']> => sandbox.run('doctor', '--endpoint', first.grpc);
     await until(async () => (await diagnosis()).code === 0, 'all is well');
-    // With another one gone every answer needs the node that was full.
+    // With another node down, every reply depends on the node whose disk was full.
     await second.kill();
     const other = await RespClient.connect(full.resp);
     for (let i = 0; i < written; i++) expect(await other.call('GET', `key:${i}`)).toBe(`${i} ${VALUE}`);

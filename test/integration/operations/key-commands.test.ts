@@ -67,7 +67,7 @@ it("an SDK client's name appears in the client list and in the slow log", async 
 });
 
 describe('get, set and del', () => {
-  it('write under conditions, and end with 1 where those do not hold', async () => {
+  it('write conditionally, and exit with 1 if the condition fails', async () => {
     expect(await run('get a')).toMatchObject({ code: 1, out: '' });
     expect(await run('set a 1 --if-present')).toEqual({
       code: 1,
@@ -96,7 +96,7 @@ describe('get, set and del', () => {
     'del --prefix= --yes',
     'del a b --if-version 1',
     'watch --from here',
-  ])('`%s` is a mistake of usage', async (line) => {
+  ])('`%s` is a usage error', async (line) => {
     expect(await run(line)).toMatchObject({
       code: 2,
       out: '',
@@ -157,7 +157,7 @@ describe('scan and watch', () => {
     );
   });
 
-  it('watch tells its position after Ctrl-C, and another one goes on exactly there', async () => {
+  it('watch prints its position after Ctrl-C, and another watch resumes exactly there', async () => {
     const watching = sandbox.start(wordsOf('watch --prefix w: --values'));
     await until(() => watching.err.includes('watching'), 'the watch has begun');
     const { version } = await cache.set('w:1', 'one');
@@ -177,7 +177,7 @@ describe('scan and watch', () => {
     ]);
   });
 
-  it('watch ends by itself when its reader is gone', async () => {
+  it('watch exits when its reader is gone', async () => {
     await cache.set('piped', 'x');
     const watching = sandbox.start(wordsOf('watch piped --from oldest'));
     watching.process.stdout?.destroy();
@@ -187,7 +187,7 @@ describe('scan and watch', () => {
 });
 
 describe('explain', () => {
-  it('tells place, version, time to live, size and rules', async () => {
+  it('shows location, version, TTL, size and rules', async () => {
     await run('rules set here:* --evict never --yes');
     await run('rules set there:* --evict never --yes');
     const { version } = await cache.set('here:{foo}', 'four');
@@ -256,7 +256,7 @@ describe('explain', () => {
     }
   });
 
-  it('tells which tag invalidated an entry, how, and who did it', async () => {
+  it('shows which tag invalidated an entry, how, and by which client', async () => {
     await cache.namespace('rows').set('1', 'row', { tags: ['a', 'b'], ttl: '1h', staleIfError: '1h' });
     expect(await out('explain rows:1')).toMatch(
       /^state +present\n[^]*^fresh +for .*\ntags +a: valid\n +b: valid/m,
@@ -265,7 +265,7 @@ describe('explain', () => {
     expect(await out('explain rows:1')).toMatch(/^state +invalidated \(soft\) by tag a:/m);
     expect(await run('get rows:1')).toEqual({ code: 0, out: 'row', err: 'this value is stale\n' });
     await cache.invalidateTag('b');
-    // This makes the marker anew.
+    // This recreates the marker.
     await cache.namespace('rows').set('{rows:1}', 'other', { tags: ['b'] });
     expect(await out('explain rows:1')).toMatch(
       /\(hard\) by tag b:[^]*marker: deleted.*\n +requested by user default .*del over grpc/,
@@ -287,7 +287,7 @@ describe('explain', () => {
       expect(await out(`explain ${key}`)).toContain(`not found in its shard's last ${EVENTS_MAX} changes`);
   });
 
-  it('tells a cleared key from one that was deleted before', async () => {
+  it('distinguishes a cleared key from one that was deleted earlier', async () => {
     await cache.setMany(['cleared', 'deleted'].map((key) => [key, 'x']));
     await cache.delete('deleted');
     await cache.clear({ locks: true });
@@ -296,7 +296,7 @@ describe('explain', () => {
     expect((await explained('deleted')).gone?.cause).toBe('deleted');
   });
 
-  it('says which node it could not ask', async () => {
+  it('reports which node was unreachable', async () => {
     await cache.set('last', 'x');
     await cache.delete('last');
     await cluster.stop(3);

@@ -27,7 +27,7 @@ interface Replicas {
 }
 
 it(
-  'E124 a cluster of which one node is left serves again, with all that this node had, and new nodes make it whole',
+  'E124 a cluster recovers from one surviving node with all of its data, and new nodes restore redundancy',
   { timeout: RUN_MS_MAX },
   async () => {
     const nodes = await createNodes(sandbox, 5);

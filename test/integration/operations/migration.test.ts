@@ -205,7 +205,7 @@ describe('files', () => {
     expect((await run('rules remove dropped:* --yes')).code).toBe(0);
   });
 
-  it('an export that the disk does not take leaves no file', async () => {
+  it('an export that fails to write leaves no file', async () => {
     await quorate.set('a', 'x'.repeat(10_000));
     const wrap = ['bash', '-c', 'trap "" XFSZ; ulimit -f 4; exec "$@"', 'bash'];
     const ended = await sandbox.start(wordsOf('export full.jsonl'), { wrap }).ended;
@@ -213,7 +213,7 @@ describe('files', () => {
     expect(['full.jsonl', 'full.jsonl.partial'].filter((name) => existsSync(sandbox.path(name)))).toEqual([]);
   });
 
-  it('I5 nothing of a damaged file is written', async () => {
+  it('I5 nothing from a corrupt file is imported', async () => {
     writeFileSync(sandbox.path('cut.rdb'), readFileSync(SAMPLE).subarray(0, -3));
     expect(await run(`import ${sandbox.path('cut.rdb')}`)).toMatchObject({
       code: 2,
@@ -240,7 +240,7 @@ describe('files', () => {
     expect([await keysOfCluster(bulk), await quorate.set('a', '1')]).toEqual([{ '0 second': '2' }, 'OK']);
   });
 
-  it('a cluster without room for the keys stays read-only, and the error says what to do', async () => {
+  it('a cluster without capacity for the keys stays read-only, and the error gives the next step', async () => {
     await run('rules set full:* --max-memory 1kb --evict never');
     await until(
       async () => (await run('rules list --json')).out.includes('"appliedShards": 3'),
@@ -467,7 +467,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect(await quorate.set('a', '1')).toBe('OK');
   });
 
-  it('is read with TLS, as a user with few rights; what has no place is named', async () => {
+  it('is read over TLS by a user with few permissions, and unsupported data is reported', async () => {
     const { ca = '', cert = '', key = '' } = await (await TestAuthority.create()).issue(['127.0.0.1']);
     for (const [name, text] of Object.entries({ ca, cert, key, secret: 'sesame\n', wrong: 'no' }))
       writeFileSync(sandbox.path(name), text);

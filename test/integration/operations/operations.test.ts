@@ -1,6 +1,6 @@
 /**
- * Procedures in docs/operations that no other test runs: a disk without room, a dead node with another in its place, and a
- * node that goes and comes back with a new disk.
+ * Procedures in docs/operations that no other test covers: a full disk, replacing a dead node, and replacing a node's
+ * disk.
  */
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -49,7 +49,7 @@ async function follow(command: string): Promise<void> {
 }
 
 it(
-  'the doctor finds a disk without room, and a dead node, whose replicas another one gets by the command that it gives',
+  'doctor finds a full disk and a dead node, and its suggested command moves the replicas to another node',
   async () => {
     const [first, second, third, fourth] = nodes as [ServerNode, ServerNode, ServerNode, ServerNode];
     const client = await RespClient.connect(first.resp);

@@ -1,4 +1,7 @@
-/** Two of three processes are killed: the third says on every way it is asked that clients had better not come, until one is back. */
+/**
+ * With two of three processes killed, the third must report through every interface that it isn't ready, until one
+ * returns.
+ */
 import { get } from 'node:http';
 import { text } from 'node:stream/consumers';
 
@@ -37,7 +40,7 @@ beforeEach(() => {
 afterEach(() => sandbox.close());
 
 it(
-  'E164 with two of three nodes killed, /readyz, gRPC health, metrics and status of the third say so within seconds',
+  'E164 with two of three nodes killed, /readyz, gRPC health, metrics and status report the outage within seconds',
   { timeout: RUN_MS_MAX },
   async () => {
     const nodes = (await createNodes(sandbox, 3)) as [ServerNode, ServerNode, ServerNode];

@@ -1,6 +1,7 @@
 /**
- * Three real processes, restarted one after the other with SIGTERM while clients count through all of them (decision 0019).
- * No count is refused, lost or made twice. The longest pause is printed; no limit is held to it on a busy machine.
+ * Restarts three real processes one at a time with SIGTERM while clients increment counters through all of them
+ * (decision 0019). No increment may be rejected, lost or duplicated. The longest pause is printed but not checked,
+ * since the machine may be busy.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { connect, type CacheClient } from '../../../src/sdk.js';
@@ -44,7 +45,10 @@ function takeWorst(counters: readonly Counter[]): number {
   return Math.round(worstMs);
 }
 
-/** Counts over RESP, beginning at one node. A connection that was closed without an answer means: not run, ask another node. */
+/**
+ * Increments over RESP, starting at one node. If a connection closes without a reply, the command didn't run and is
+ * retried on another node.
+ */
 function respCounter(key: string, first: number): { counter: Counter; closes: () => number } {
   let at = first;
   let closes = 0;
@@ -66,7 +70,7 @@ function respCounter(key: string, first: number): { counter: Counter; closes: ()
 }
 
 it(
-  'a rolling restart: no count is refused, lost or made twice',
+  'a rolling restart rejects, loses or duplicates no increment',
   async () => {
     const resp = nodes.map((_, i) => respCounter(`resp-${i}`, i));
     const sdk = [0, 1].map((i) => new Counter(() => cache.increment(`sdk-${i}`)));

@@ -1,6 +1,6 @@
 /**
- * `quorate shard verify` on three processes under writes: every shard is equal; with one process gone it says so. And one
- * process whose wall clock is an hour ahead (faketime): it leads nothing for long, and keys live as long as they should.
+ * Runs `quorate shard verify` on three processes under writes, and with one process down. Also tests a process whose
+ * wall clock is an hour ahead (faketime): it doesn't stay leader, and TTLs remain correct.
  */
 import { existsSync } from 'node:fs';
 
@@ -92,7 +92,7 @@ describe('shard verify', () => {
     ]);
   });
 
-  it('E143 says who can not be reached, and ends with 5: nothing was found to differ', async () => {
+  it('E143 reports unreachable replicas, and exits with 5 when no difference was found', async () => {
     await (nodes[2] as ServerNode).kill();
     const { code, answer } = await verify(sandbox, nodes[0] as ServerNode, '1', '--timeout', '20s');
     expect([code, answer.equal]).toEqual([5, false]);
@@ -101,7 +101,7 @@ describe('shard verify', () => {
   });
 });
 
-/** Preloaded here, not by the tool of that name: that one stays between us and the process, which then outlives a kill. */
+/** Preload the library directly, because the faketime tool would wrap the process, which would then survive a kill. */
 const fakeTime = ['/usr/lib/x86_64-linux-gnu', '/usr/lib/aarch64-linux-gnu']
   .map((folder) => `${folder}/faketime/libfaketime.so.1`)
   .find(existsSync);

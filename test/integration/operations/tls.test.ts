@@ -102,7 +102,7 @@ async function restartEach(
   }
 }
 
-it('E177 real clients use every port with TLS, and those without it are told', async () => {
+it('E177 real clients use every port with TLS, and clients without TLS get an error', async () => {
   await makeCertificates('certs');
   const [node] = await createNodes(sandbox, 1, [
     '--single',

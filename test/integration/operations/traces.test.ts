@@ -1,4 +1,4 @@
-/** A real node and a small collector: the span of each kind of client goes on in the node. */
+/** Uses a real node and a small collector to check that the node continues the trace of each kind of client. */
 import { readFileSync } from 'node:fs';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { trace } from '@opentelemetry/api';
@@ -58,7 +58,7 @@ function call(method: string, request: Uint8Array, traceParent: string): Promise
   );
 }
 
-it("O1 the SDK's span goes on in the node", async () => {
+it("O1 the node continues the SDK's trace", async () => {
   const exporter = new InMemorySpanExporter();
   trace.setGlobalTracerProvider(
     new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
@@ -73,7 +73,7 @@ it("O1 the SDK's span goes on in the node", async () => {
   expect(receiver.spans[0]?.resource).toMatchObject({ 'service.name': 'quorate', 'quorate.node': '1' });
 });
 
-it('O1 so do those in the metadata of gRPC and in the header of HTTP, if they are sampled', async () => {
+it('O1 the node continues sampled traces from gRPC metadata and HTTP headers', async () => {
   await call('Get', UNARY_REQUESTS.Get.encode({ key: SECRET }), contextOf('1', '00'));
   await call('Increment', UNARY_REQUESTS.Increment.encode({ key: SECRET, delta: 1 }), contextOf('2'));
   await call('BatchGet', UNARY_REQUESTS.BatchGet.encode({ keys: [SECRET] }), contextOf('3'));

@@ -81,7 +81,7 @@ async function refusedStart(words: readonly string[]): Promise<string> {
 }
 
 it(
-  'E125 three nodes go from this build to a newer one under writes: nothing is lost, and after the end the older is refused',
+  'E125 a rolling upgrade of three nodes under writes loses nothing, and the older build is rejected once it is finished',
   { timeout: 240_000 },
   async () => {
     const [first, second] = nodes as [ServerNode, ServerNode, ServerNode];

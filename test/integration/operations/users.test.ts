@@ -106,7 +106,7 @@ it('commands on keys encrypt and log in; only an administrator learns who delete
   expect(out).not.toContain('user admin');
 });
 
-it('ioredis and node-redis may only read sessions, by password, token or certificate', async () => {
+it('ioredis and node-redis can only read sessions, whether they log in by password, token or certificate', async () => {
   const trusting = { ca: authority.cert };
   const others = [
     new Redis(url(), { tls: trusting }),
@@ -122,7 +122,7 @@ it('ioredis and node-redis may only read sessions, by password, token or certifi
   }
 });
 
-it('so may redis-cli', (context) => {
+it('redis-cli can only read sessions', (context) => {
   if (!hasTool('redis-cli')) context.skip('redis-cli is not installed (apt-get install redis-tools)');
   const input = 'GET session:1\nSET session:1 eve\n';
   const { stdout } = spawnSync('redis-cli', ['-u', url(), '--cacert', sandbox.path('ca')], { input });
@@ -148,7 +148,7 @@ for key, secret in [(b"session:1", token), (b"other", token), (b"session:1", "qr
         print(error.code().name)
 `;
 
-it("so may redis-py, and Python's gRPC client with a token", (context) => {
+it('redis-py and the Python gRPC client can only read sessions', (context) => {
   if (!hasTool('protoc') || spawnSync(PYTHON, ['-c', 'import grpc, redis, google.protobuf']).status !== 0) {
     context.skip('apt-get install python3-redis python3-grpcio python3-protobuf protobuf-compiler');
   }
@@ -160,7 +160,7 @@ it("so may redis-py, and Python's gRPC client with a token", (context) => {
   expect(stdout, stderr).toBe("b'ann'\nNOPERM\nb'ann'\nPERMISSION_DENIED\nUNAUTHENTICATED\n");
 });
 
-it('metrics need a login, and health checks none', async () => {
+it('metrics require a login, but health checks do not', async () => {
   const pages = [
     page('/healthz'),
     page('/metrics'),
@@ -173,7 +173,7 @@ it('metrics need a login, and health checks none', async () => {
   expect(out).not.toMatch(/metrics_missing|login_optional/);
 });
 
-it('the SDK is told of a wrong login, a missing right, and a user who is removed while connected', async () => {
+it('the SDK reports a wrong login, a missing permission, and a user who is removed while connected', async () => {
   for (const login of [{}, { user: 'shop', password: 'wrong' }])
     await expect(sdk(login)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
   const caches = [await sdk({ token }), await sdk({ tls: await authority.issue() })];

@@ -50,7 +50,7 @@ function site(store, options) {
 const sites = (prefix, options) =>
   [cache, other].map((client) => site(createSessionStore(session, client, { prefix }), options));
 
-it('a session goes on at another web server, gets a new id at a login, and ends at a logout', async () => {
+it('a session continues on another web server, gets a new id at login, and ends at logout', async () => {
   const [first, second] = sites('visits:');
   expect(first.store).toBeInstanceOf(session.Store);
   const { cookie: guest } = await first.get('count');
@@ -106,7 +106,7 @@ it('a touch extends the session, and does not undo the change of another request
   expect((await call(first.store, 'load', id)).count).toBe(2);
 });
 
-it('a session ends with its cookie, or else after the ttl; clear deletes only sessions', async () => {
+it('a session expires with its cookie or after the ttl, and clear deletes only sessions', async () => {
   const store = createSessionStore(session, cache, { prefix: 'lives:', ttl: '2h' });
   await cache.set('lives-on', 'x');
   await call(store, 'set', 'open', { cookie: { expires: null } });
@@ -126,7 +126,7 @@ it('shares its sessions with connect-redis', async () => {
   expect((await before.get('count', cookie)).text).toBe('3');
 });
 
-it('without the cluster a request fails, and its user is not taken for a guest', async () => {
+it('a request fails without the cluster, instead of treating the user as a guest', async () => {
   const { cookie } = await site(createSessionStore(session, cache)).get('login');
   const away = site(createSessionStore(session, await closedClient()));
   expect((await away.get('read', cookie)).status).toBe(500);

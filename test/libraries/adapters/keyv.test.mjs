@@ -12,7 +12,7 @@ const keyvOf = (client, namespace, options) =>
   new Keyv({ store: new KeyvQuorate(client), namespace, throwOnErrors: true, ...options });
 
 describe('Keyv', () => {
-  it('the cluster ends a value, also after a fraction of a millisecond', async () => {
+  it('the cluster expires a value, even with a TTL below one millisecond', async () => {
     const keyv = keyvOf(cache, 'ends', { useKeyPrefix: false });
     const written = await keyv.setMany([
       { key: 'soon', value: 1, ttl: 0.5 },

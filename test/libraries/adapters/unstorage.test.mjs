@@ -32,7 +32,7 @@ it('raw items are stored as their bytes', async () => {
   expect(await storage.getItemRaw('none')).toBeNull();
 });
 
-it("times to live are seconds: an item's own, or else the driver's", async () => {
+it('TTLs are in seconds, and come from the item or else from the driver', async () => {
   const storage = storageOf(cache, { base: 'ends', ttl: 7200 });
   await storage.setItems([
     { key: 'default', value: 1 },
@@ -66,7 +66,7 @@ it('a mounted driver lists, reads and clears its own keys', async () => {
   expect([await storage.getKeys(), await cache.has('listed-too')]).toEqual([[], true]);
 });
 
-it('a watch tells the changes of other processes, and expiry, but no new time to live', async () => {
+it('a watch reports expiry and changes by other processes, but not TTL updates', async () => {
   const [storage, elsewhere] = [cache, other].map((client) => storageOf(client, { base: 'watched' }));
   const events = [];
   const unwatch = await storage.watch((event, key) => events.push(`${event} ${key}`));

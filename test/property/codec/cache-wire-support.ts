@@ -1,6 +1,6 @@
 /**
- * For the tests of codec/cache: the real .proto behind protobufjs (through @grpc/proto-loader) as the other side,
- * arbitrary messages, and what a stranger's encoder may do to a message without changing its meaning.
+ * Support for the codec/cache tests: protobufjs on the real .proto (through @grpc/proto-loader) as the reference,
+ * arbitrary messages, and the equivalent encodings that a third-party encoder may produce.
  */
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import fc from 'fast-check';
@@ -28,7 +28,9 @@ const definition = loadSync(
     enums: Number,
   },
 );
-/** Serialises and parses by protobufjs. Plain objects in its own style: camelCase, 64 bits as strings. */
+/**
+ * Serializes and parses with protobufjs, which uses plain objects with camelCase names and 64-bit integers as strings.
+ */
 export const theirs = definition['quorate.v1.Cache'] as ServiceDefinition;
 
 export type Plain = Record<string, unknown>;
@@ -355,7 +357,7 @@ export function readResponse(message: Uint8Array, reader = new PipelineResponseR
   return { results, hints, mapVersion: reader.mapVersion, session };
 }
 
-// What a stranger's encoder may do.
+// Variations that a third-party encoder may produce.
 
 /** Which fields of a message are messages themselves, or packed lists of integers. */
 export interface Shape {
@@ -431,7 +433,7 @@ export function joinFields(fields: readonly RawField[]): Uint8Array {
   return Uint8Array.from(out);
 }
 
-/** Places in a message where one of its fields ends: cut there, it is whole. */
+/** The offsets where a field ends. A message truncated there is still valid. */
 export function fieldEnds(message: Uint8Array): Set<number> {
   const fields = splitFields(message);
   return new Set([0, ...fields.map((_, i) => joinFields(fields.slice(0, i + 1)).length)]);

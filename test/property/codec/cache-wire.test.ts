@@ -1,7 +1,7 @@
 /**
- * Goal: our codec of the public protocol and protobufjs, which reads the real .proto, say the same in both directions;
- * and no bytes do worse than `MalformedMessage`. Method: generated messages must be the same bytes from both, and read
- * back as they were, also after what a stranger's encoder may do to them; then cuts, changed bytes, and noise.
+ * Goal: our codec for the public protocol agrees with protobufjs on the real .proto in both directions, and invalid
+ * input causes only `MalformedMessage`. Method: both must encode generated messages to the same bytes, which must
+ * round-trip even in equivalent encodings. Then messages are truncated, mutated and replaced with noise.
  */
 import type { MethodDefinition } from '@grpc/proto-loader';
 import fc from 'fast-check';
@@ -358,7 +358,7 @@ describe.each(DECODERS)('the reader of a %s', (_, decode) => {
   });
 });
 
-/** True: it was read. Any failure but `MalformedMessage` is one of the test. */
+/** Returns true if the message was decoded. Any error other than `MalformedMessage` fails the test. */
 function attempt(decode: (message: Uint8Array) => unknown, message: Uint8Array): boolean {
   try {
     decode(message);

@@ -1,6 +1,6 @@
 /**
- * Goal: the arenas in which mutants are hunted find nothing wrong with the source as it is. Method: many seeds of each; a
- * failure names its seed.
+ * Goal: the arenas that are used to detect mutants pass on the unmodified source. Method: many seeds of each arena. A
+ * failure reports its seed.
  */
 import { test } from 'vitest';
 import { runBirthsArena } from '../../sim/mutants/births-arena.js';

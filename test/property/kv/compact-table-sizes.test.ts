@@ -20,7 +20,7 @@ const KEY_COUNT = 400;
 const STEPS = 8000;
 /** Room for keys and values to begin at other places of the noise. */
 const NOISE_SLACK = 2 ** 20;
-/** A bug that leaves an item due for ever must end the test, not hang it. */
+/** A bug that leaves an item due forever must fail the test instead of hanging it. */
 const REAP_ROUNDS_MAX = 10_000;
 
 interface Key {
@@ -58,14 +58,14 @@ function compare(item: Item, entry: Entry | undefined): void {
 }
 
 class Exercise {
-  /** What came to pass: a run without one of these proves less than it says. */
+  /** The cases that the run reached. A run that misses one is incomplete. */
   readonly reached = new Set<string>();
   private readonly prng: Prng;
   private readonly hasher: KeyHasher;
   private readonly table: CompactTable;
   private readonly items = new Map<string, Entry>();
   private readonly moments: Moment[] = [];
-  /** Keys and values are cut from it: it has no period, so that bytes from a wrong place are others. */
+  /** Keys and values are slices of this. It doesn't repeat, so bytes from a wrong offset are detected. */
   private readonly noise: Uint8Array;
   private readonly keys: readonly Key[];
   private readonly found = new Item();
@@ -206,7 +206,7 @@ class Exercise {
     return { name: nameOf(bytes), bytes, hash: this.hasher.hash(bytes, 0, length) };
   }
 
-  /** Of a value: mostly such that it, or key and value together, are at a limit. */
+  /** A value length, usually chosen so that the value, or the key plus the value, is at a limit. */
   private randomLength(keyLength: number): number {
     const { prng } = this;
     const near = (length: number): number => this.near(length, 0, VALUE_BYTES_MAX);

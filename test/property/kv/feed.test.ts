@@ -1,8 +1,8 @@
 /**
- * Goal: a copy that is kept by the events of the change feed is the state, whatever changes it, whichever replica tells
- * and wherever the reader was; what a window lost is told and never passed over. Method: random logs on replicas that
- * lag, restart from snapshots and keep windows of different sizes; readers that go from one to another with their
- * positions. The state after each entry, taken from a replica without a feed, is what they are compared with.
+ * Goal: a copy that is maintained from the change feed equals the state, for any changes, any replica and any reader
+ * position. Events that fell out of a window are reported as a gap, never skipped. Method: random logs on replicas that
+ * lag, restart from snapshots and have different window sizes, with readers that switch replicas. The reference is the
+ * state after each entry on a replica without a feed.
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, equalBytes, Prng } from '../../../src/base/index.js';
@@ -132,7 +132,7 @@ class FollowingReplica {
     }
   }
 
-  /** Begins anew with the state of another: a restart, or a snapshot that was installed. */
+  /** Restarts from another replica's state, as after a restart or an installed snapshot. */
   restore({ kv, applied }: FollowingReplica): void {
     this.kv = loadedFrom(chunksOf(kv), { feed: this.limits });
     this.applied = applied;
@@ -142,7 +142,7 @@ class FollowingReplica {
 
 function readAt(kv: Kv, from: FeedPosition, bytesMax: number): { answer: FeedAnswer; bytes: Uint8Array } {
   const out = new ByteWriter();
-  out.u8(7); // what stands there already stays
+  out.u8(7); // existing content must be preserved
   const answer = kv.feed.read(from, bytesMax, out);
   return { answer, bytes: out.view().subarray(1) };
 }
@@ -179,7 +179,7 @@ function step(copy: FeedCopy, log: Log, replica: FollowingReplica, bytesMax: num
       return;
     case 'changes':
       if (!answer.isWhole) return;
-      // Values may be of later, versions are of here.
+      // Values may be newer, but versions are from this position.
       tally.wholes++;
       expect(versionsOf(copy.items)).toBe(versionsOf(log.states[index] as Items));
       return;

@@ -1,7 +1,7 @@
 /**
- * Goal: the state machine answers as a simple model of Redis does, and is the same on every replica, by every way to
- * a state. Method: random commands with random times against a `Map`; then the same log again, with reads at any
- * clock in between, through a snapshot and its tail, and with bytes changed.
+ * Goal: the state machine replies like a simple model of Redis, and is identical on every replica however the state was
+ * reached. Method: random commands with random times against a `Map`. The same log is then replayed with reads at
+ * arbitrary times, through a snapshot and its tail, and with mutated bytes.
  */
 import { expect, test } from 'vitest';
 import { ByteReader, ByteWriter, Prng } from '../../../src/base/index.js';
@@ -33,7 +33,7 @@ interface Cell {
   readonly expiryMs: number;
 }
 
-/** What Redis would answer, told in the simplest way. Keys and values are Latin-1 strings of their bytes. */
+/** The simplest model of Redis' replies. Keys and values are Latin-1 strings of their bytes. */
 class Model {
   readonly cells = new Map<string, Cell>();
   nowMs = START_MS;
@@ -56,7 +56,7 @@ class Model {
     return cell.expiryMs === Infinity ? -1n : BigInt(cell.expiryMs - this.nowMs);
   }
 
-  /** A time in the past deletes what lives; what is dead already stays for the reaper. */
+  /** A time in the past deletes a live key. An already expired key is left for the reaper. */
   store(key: string, value: string, expiryMs: number): void {
     if (expiryMs <= this.nowMs) this.del([key]);
     else this.cells.set(key, { value, expiryMs, version: ++this.lastVersion });

@@ -50,7 +50,7 @@ test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the same, while members come 
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('E7 E9 E40 under a lease a leader knows all that is committed, whoever crashes, comes and goes', () => {
+test('E7 E9 E40 a leader with a lease has every committed entry, through crashes and membership changes', () => {
   const total = { leased: 0, crashes: 0, elections: 0, changes: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;

@@ -1,7 +1,7 @@
 /**
- * E62: every record of a node's state and entries, damaged in its value or in its key. Whatever is hit, the node is refused, or
- * every replica that is not suspect has exactly what it had: nothing damaged is ever believed, and nothing is missing
- * from a replica that still votes.
+ * E62: corrupts the key or the value of every record in a node's state and entries. Either the node refuses to start,
+ * or every replica that isn't suspect has exactly its previous data. Corrupt data is never trusted, and a voting
+ * replica never lacks data.
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -94,7 +94,7 @@ function judge(world: StorageWorld, whole: Found, what: string): number | 'refus
   // A tombstone under a damaged key may go unrecognized; then at least the whole node is in doubt.
   expect(found.values, what).toBe(whole.values);
   if (suspects.length < GROUPS) expect(found.tombstones, what).toBe(whole.tombstones);
-  // Fresh replicas take their places: whatever was wrong is not held against those.
+  // New replicas replace the suspect ones, and aren't affected by the earlier corruption.
   for (const { group, replica } of suspects) log.createGroup(group, replica + 1, CONFIGURATION);
   if (suspects.length > 0) {
     world.flush(log);
@@ -116,7 +116,7 @@ function nameOf(key: Uint8Array): string {
   return `${at.group === NODE_GROUP ? 'node' : at.group} kind ${at.kind} index ${at.index}`;
 }
 
-describe('a damaged store', () => {
+describe('a corrupt store', () => {
   const whole = (() => {
     const world = makeNode();
     world.endLife('kill');

@@ -1,8 +1,8 @@
 /**
  * Records a real server's replies into the files in test/data/resp:
  *
- *   redis-server --port PORT --save '' & npx tsx test/support/clients/record-resp.ts 127.0.0.1:PORT
- *   test/data/resp/NAME.txt
+ *   redis-server --port PORT --save '' &
+ *   npx tsx test/support/clients/record-resp.ts 127.0.0.1:PORT test/data/resp/NAME.txt
  *
  * The requests (`>` and `>>` lines) are kept, and each `==` starts with an empty database and a new connection. Every
  * reply is rewritten, with `{id}` for the connection's id. This works only for deterministic, non-blocking commands.
