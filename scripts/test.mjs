@@ -1,12 +1,12 @@
 /**
- * The one gate: build, types, lint, format and the tests. Each step besides the tests counts as one test. All steps run
- * even after one failed; the last line is the sum, and the exit code is 0 only when nothing failed.
+ * The single quality gate: build, types, lint, format and tests. Each non-test step counts as one test. All steps run
+ * even after a failure. The last line shows the totals, and the exit code is 0 only if nothing failed.
  *
- * Without `--all` it leaves out most tests of whole nodes (test/support/runner/run-length.ts) and all static checks but the
- * first, unless further words pick tests by path. `npm run check` has all static checks.
+ * Without `--all` it skips most whole-node tests (test/support/runner/run-length.ts) and all static checks but the
+ * first, unless other arguments select tests by path. `npm run check` runs all static checks.
  *
- * Tests with real processes and sockets often wait, and need a processor at once when they don't. The static checks, the other unit
- * tests and the simulator only compute, so they run at the same time at a low priority, and use whatever CPU time is left.
+ * Tests with real processes and sockets mostly wait, but are sensitive to CPU delays. The static checks, the other unit
+ * tests and the simulator are CPU-bound, so they run concurrently at a low priority.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

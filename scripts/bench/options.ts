@@ -1,8 +1,8 @@
-/** The command line of the suites `compare`, `targets` and `profile`: words in, options or a problem out. Pure. */
+/** Parses the command line of the suites `compare`, `targets` and `profile` into options or an error. Pure. */
 
 export interface Options {
   readonly rounds: number;
-  /** How long a row is measured, about. */
+  /** Approximately how long each row is measured. */
   readonly seconds: number;
   /** How long a server in Node.js is under load before its first row counts. */
   readonly warmSeconds: number;

@@ -43,7 +43,7 @@ export interface Round {
   readonly number: number;
   readonly results: Results;
   readonly say: (line: string) => void;
-  /** False once the time is over: rows are skipped then. */
+  /** False once the time limit is reached. The remaining rows are skipped. */
   readonly hasTime: () => boolean;
 }
 
@@ -119,7 +119,7 @@ export async function measureRow(
   if (!round.hasTime())
     return round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
   try {
-    cpuSecondsOf(system.pids); // a process that has ended shows here, before it can spoil a figure
+    cpuSecondsOf(system.pids); // detects an exited process before it can distort a figure
     const sample = await measure(row);
     round.results.add(row.id, round.number, sample);
     round.say(`${row.id}: ${describe(sample)}`);

@@ -1,4 +1,4 @@
-/** The ports of logins and of the audit trail, for tests that run no real node. */
+/** Fake login and audit ports, for tests without a real node. */
 import { CorrelationIds, encodeUtf8, type MetricsRegistry } from '../../src/base/index.js';
 import { AccessControl, AuditTrail } from '../../src/access/index.js';
 import { passwordHasher } from '../../src/adapters/hashes.js';
@@ -19,7 +19,7 @@ import { silentLogger } from './silent-logger.js';
 
 export const SCRYPT_MS = 80;
 
-/** Its scrypt takes simulated time, and no real one. */
+/** A fake scrypt that takes only simulated time. */
 export class FakeHasher implements PasswordHasher {
   scryptCount = 0;
 

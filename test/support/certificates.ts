@@ -21,7 +21,7 @@ export class TestAuthority {
     return this.own.cert;
   }
 
-  /** Without hosts it is a client's. */
+  /** Issues a client certificate if `hosts` is empty. */
   async issue(hosts: readonly string[] = [], days = 30): Promise<CertificateFiles> {
     return { ...(await issueCertificate(this.own, { name: 'test', hosts, days })), ca: this.cert };
   }
@@ -60,7 +60,7 @@ export async function daysAgo<T>(days: number, run: () => Promise<T>): Promise<T
   }
 }
 
-/** `wallMs`: a clock at which they are valid. */
+/** `wallMs` is a time at which the certificates are valid. */
 export function certificatesOf({ cert = '', key = '', ca = '' }: TlsFiles, wallMs = Date.now): Certificates {
   return new Certificates({ cert, key, ca }, wallMs);
 }

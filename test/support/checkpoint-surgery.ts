@@ -63,7 +63,7 @@ export function flipped(file: Uint8Array, at: number, bit = 0): Uint8Array {
 export function ofVersion(file: Uint8Array, version: number): Uint8Array {
   const { header, frames } = dissect(file);
   const copy = header.slice();
-  copy[SECTION_HEAD_BYTES + 5] = version; // behind the tag and the magic number
+  copy[SECTION_HEAD_BYTES + 5] = version; // after the tag and the magic number
   const crc = crc32(copy.subarray(SECTION_HEAD_BYTES, copy.length - 4));
   new DataView(copy.buffer).setUint32(copy.length - 4, crc);
   return assemble(copy, frames);

@@ -33,7 +33,7 @@ export class CheckedLoad {
   readonly writeLatencies = new LatencyHistogram();
   operations = 0;
   errors = 0;
-  /** The longest time without any acknowledged write. */
+  /** The longest gap between acknowledged writes. */
   pauseMs = 0;
   readonly violations: string[] = [];
   private readonly counters: Counter[];

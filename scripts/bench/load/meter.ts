@@ -15,9 +15,9 @@ export interface LoadResult {
   readonly clientCpuSeconds: number;
   readonly serverCpuSeconds: number;
   readonly errors: number;
-  /** The first one. */
+  /** The text of the first error. */
   readonly errorText: string;
-  /** Reads answered without an error, warm-up included: for the proof that they were linearizable. */
+  /** Successful reads, including the warm-up. Used to prove that they were linearizable. */
   readonly readsAnswered: number;
   /** For paced runs: some requests couldn't be sent on time, because too many were in flight. */
   readonly isBehind: boolean;
@@ -31,10 +31,12 @@ export interface Timing {
 }
 
 export class Meter {
-  /** Before the end of the window; afterwards no new operations should begin. */
+  /** True until the window ends. No new operations should start afterward. */
   isRunning = true;
   isBehind = false;
-  /** For an open loop: answers after the window count in the latencies, or a stall at its end would be left out. */
+  /**
+   * For an open loop, replies after the window count in the latencies. Otherwise a stall at the end would be missed.
+   */
   countsLateAnswers = false;
   private readonly latencies = new LatencyHistogram();
   private inWindow = false;
@@ -62,7 +64,7 @@ export class Meter {
     });
   }
 
-  /** An operation was answered. `error`: with what error, or null. */
+  /** Records a reply. `error` is its error text, or null. */
   onAnswer(latencyMs: number, error: string | null, isRead: boolean): void {
     if (error !== null) {
       this.errors++;

@@ -20,7 +20,7 @@ export function keyName(number: number): string {
   return `key:${String(number).padStart(12, '0')}`;
 }
 
-/** Draws among the given numbers of keys: key n with a weight of 1 / (n + 1) ^ `exponent`. */
+/** Picks from the given key numbers, where key n has a weight of 1 / (n + 1) ^ `exponent`. */
 export function zipfPicker(keys: Uint32Array, exponent: number, seed: number): () => number {
   const dice = new Dice(seed);
   let total = 0;

@@ -17,10 +17,10 @@ if hits > 100 then return redis.call('PTTL', KEYS[1]) end
 return 0`;
 const LIMITER_SHA1 = createHash('sha1').update(LIMITER).digest('hex');
 
-/** `mix`: SET or GET, by a coin. */
+/** `mix` randomly chooses SET or GET. */
 export type Command = 'SET' | 'GET' | 'limiter' | 'mix';
 
-/** What stands before and after the key of a command. */
+/** The bytes before and after a command's key. */
 function frameOf(
   command: Exclude<Command, 'mix'>,
   valueBytes: number,
@@ -52,7 +52,7 @@ export class RespConnection {
   private due: number[] = [];
   private answered = 0;
   private readonly dice: Dice;
-  /** For each kind of command that is sent, what stands before and after its key. */
+  /** The bytes before and after the key, for each kind of command. */
   private readonly frames: readonly (readonly Buffer[])[];
   private readonly commandBytesMax: number;
 

@@ -2,7 +2,7 @@
 import { openSocket } from './open-socket.js';
 import { parseReply, slotOwners } from './resp-values.js';
 
-/** During an election a shard's slots have no owner for a moment; so the map is asked for again, for ten seconds. */
+/** Retries for up to ten seconds, because a shard's slots briefly have no owner during an election. */
 export async function askForSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
   const endMs = performance.now() + 10_000;
   for (;;) {

@@ -1,4 +1,4 @@
-/** Whole servers: a Quorate node and redis-server, filled over RESP, and what their processes take then. */
+/** Measures the memory of a Quorate node and of redis-server after filling them over RESP. */
 import { readFileSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
@@ -15,7 +15,7 @@ const BATCH_KEYS = 1000;
 /** A server settles, and an idle node tidies up, before it is measured. */
 const SETTLE_MS = 5000;
 
-/** Bytes a key over key and value of one node with one replica of 16 shards: its log, buffers and all. */
+/** The overhead per key in bytes on a single node with 16 shards, including its log and buffers. */
 export async function measureNode(context: BenchContext, folder: string, keys: number): Promise<number> {
   const node = await startSingle(context, folder, 16);
   return measure(node.forwardPorts[0] as number, node.pids[0] as number, keys).finally(() => node.stop());

@@ -117,7 +117,7 @@ export class Children {
     return this.closed;
   }
 
-  /** As `endAll`, for when there is no time left. */
+  /** Like `endAll`, but kills the processes immediately. */
   killAll(): void {
     this.closed = true;
     for (const child of this.alive) child.process.kill('SIGKILL');
@@ -137,7 +137,10 @@ export function hasTool(name: string, word = '--version'): boolean {
   return spawnSync(name, [word], { stdio: 'ignore', timeout: 5000 }).error === undefined;
 }
 
-/** Redis' server is also the program `redis-check-rdb`, and its name decides what it does. So Debian's `redis-tools` is enough. */
+/**
+ * The Redis server and `redis-check-rdb` are the same binary, which acts according to its name. So Debian's
+ * `redis-tools` is enough.
+ */
 export const REDIS_PROGRAM = 'redis-check-rdb';
 export const REDIS_SERVER = ['bash', '-c', `exec -a redis-server ${REDIS_PROGRAM} "$@"`, 'bash'] as const;
 

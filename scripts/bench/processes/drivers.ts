@@ -23,7 +23,7 @@ import { planCount } from '../results/statistics.js';
 const ERROR_SHARE_MAX = 0.01;
 /** A million writes take their time, whatever `--seconds` says. */
 const SDK_CASE_MS_MAX = 180_000;
-/** A first guess per open command, to have something to size the warm-up by. */
+/** The initial number of operations per command in flight, used to size the warm-up. */
 const FIRST_COUNT_PER_OPEN = 20;
 
 /** A sample, and the number of reads served between the two readings of the servers' counters. */
@@ -32,7 +32,7 @@ export interface Driven {
   readonly reads: number;
 }
 
-/** How much of a row's time goes before it into a warm-up. */
+/** The length of the warm-up before each row. */
 export function warmSecondsOf(context: BenchContext): number {
   return Math.max(0.3, context.options.seconds / 3);
 }
@@ -190,7 +190,7 @@ export async function driveYcsb(
   return drivenFrom(await runGenerator(context, 'ycsb-load.ts', config), [], 0);
 }
 
-/** A leader that moves meanwhile leaves some keys unwritten; then all are written again. */
+/** If a leader moves during a fill, some keys aren't written, and the whole fill is repeated. */
 const FILLS_MAX = 3;
 
 /** Writes every key once. */

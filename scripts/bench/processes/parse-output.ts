@@ -54,7 +54,7 @@ export function parseFailover(output: string): number[] {
 
 /** User and system time of a /proc/<pid>/stat line, and of its ended children, in seconds. */
 export function parseProcStat(line: string): { readonly own: number; readonly endedChildren: number } {
-  // The name in parentheses may hold blanks and parentheses itself; the fields start behind the last one.
+  // The name in parentheses may itself contain spaces and parentheses, so the fields start after the last one.
   const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
   const at = (index: number): number => {
     const value = Number(fields[index]);
@@ -64,7 +64,7 @@ export function parseProcStat(line: string): { readonly own: number; readonly en
   return { own: at(11) + at(12), endedChildren: at(13) + at(14) };
 }
 
-/** USER_HZ, which Linux fixes at 100 for programs on every common machine. */
+/** USER_HZ, which is 100 on all common Linux platforms. */
 const CLOCK_TICKS_PER_SECOND = 100;
 
 function cells(line: string): string[] {

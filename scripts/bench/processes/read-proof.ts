@@ -24,7 +24,7 @@ export interface ReadCounters {
   readonly witnessed: number;
 }
 
-/** From the text of every node's /metrics page. Throws when a page lacks the counters: then nothing is proven. */
+/** Parses every node's /metrics page. Throws if a page lacks the counters, because the proof needs them. */
 export function readCountersOf(pages: readonly string[]): ReadCounters {
   const sum = (name: string): number =>
     pages.reduce((total, page) => {
@@ -37,7 +37,7 @@ export function readCountersOf(pages: readonly string[]): ReadCounters {
   return { confirmed: sum(READS_CONFIRMED), rounds: sum(ROUNDS), inLog: sum(IN_LOG), witnessed };
 }
 
-/** Null when the reads were covered, else why the row must be refused. `openMax` may be Infinity: not known. */
+/** Returns null if the reads were covered, or else why the row is invalid. `openMax` is Infinity if unknown. */
 export function whyReadsDontCount(
   before: ReadCounters,
   after: ReadCounters,

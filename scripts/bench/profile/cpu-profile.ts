@@ -21,7 +21,7 @@ export interface Cost {
   readonly name: string;
   readonly module: string;
   readonly selfMs: number;
-  /** Of the time that the main thread was busy, 0..1. */
+  /** The fraction of the main thread's busy time, 0..1. */
   readonly share: number;
 }
 

@@ -96,7 +96,7 @@ function ratioCell(row: Row, results: Results): string {
   return ratios.join(', ');
 }
 
-/** Operations per second, set against the peer's; null without a peer, or where no round has both. */
+/** The ratio of this row's throughput to its peer's. Null if there is no peer, or no round has both. */
 export function rateRatio(row: Row, results: Results, peer = peerOf(row)): number | null {
   if (peer === null) return null;
   const rate = (sample: Sample): number => sample.perSecond;

@@ -1,4 +1,4 @@
-/** What one row gave in one round, and where the results of a whole run are kept. */
+/** One row's result in one round, and the collection of a whole run's results. */
 
 export interface Figure {
   readonly value: number;
@@ -12,7 +12,7 @@ export interface Sample {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Of the load generator, and of all processes of the system, while the operations ran. */
+  /** CPU time during the measurement, for the load generator and for all server processes. */
   readonly clientCpuSeconds: number;
   readonly serverCpuSeconds: number;
   readonly errors: number;

@@ -43,7 +43,7 @@ export class Stretches {
     console.log(`| ${HEADER.join(' | ')} |\n|${'---|'.repeat(HEADER.length)}`);
   }
 
-  /** What the stretches after it are compared with. */
+  /** Measures the baseline for the following intervals. */
   async measureQuiet(what: string, act: () => Promise<unknown>): Promise<void> {
     this.quiet = null;
     await this.measure(what, act);

@@ -71,7 +71,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   return exitCodeOf(verdicts);
 }
 
-/** All rows run twice. The first time warms the nodes up, which would else be measured while they compile. */
+/** All rows run twice. The first run warms up the nodes, so that JIT compilation isn't measured. */
 function measure(
   context: BenchContext,
   rows: readonly Row[],

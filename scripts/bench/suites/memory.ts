@@ -23,7 +23,7 @@ redis-server is Debian's; where it is missing its row says so. Exit codes: 0 mea
 
 const PARTS = ['memory', 'servers', 'speed', 'steps'];
 const CASE_MS_MAX = 600_000;
-/** Processes for each row of memory, of which the middle one counts. */
+/** The number of processes per memory row. The median is used. */
 const RUNS = 3;
 
 export async function run(context: BenchContext, args: string[]): Promise<number> {
@@ -62,7 +62,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   return 0;
 }
 
-/** Prints a row; returns the larger of its figures fresh and used. */
+/** Prints a row, and returns the larger of its fresh and used figures. */
 async function memoryRow(
   context: BenchContext,
   name: string,
@@ -147,7 +147,7 @@ async function inProcess<Figures>(
   const file = path.join(root, 'scripts', 'bench', 'memory', 'child.mjs');
   const words = [kind, String(keys), String(shards), expiry ? '1' : '0'];
   const nodeWords = ['--expose-gc', '--max-old-space-size=12288'];
-  // A small nursery: the collector's own room, megabytes more or less from run to run, is not the table's.
+  // A small nursery keeps the garbage collector's own memory, which varies by megabytes, out of the result.
   if (kind === 'table' || kind === 'map') nodeWords.push('--max-semi-space-size=1');
   const { out } = await children.run(
     kind,

@@ -29,7 +29,7 @@ const SUPERVISOR_MS = 100;
 const SHELL_MS = 200;
 
 export interface Node {
-  /** In the order of their first start. The cluster gives ids of its own: `idOf`. */
+  /** The node's number in start order. Use `idOf` for the id that the cluster assigned. */
   readonly number: number;
   readonly grpc: string;
   readonly resp: string;
@@ -69,7 +69,7 @@ export class ChangingCluster {
     });
   }
 
-  /** Three nodes that serve, each shard on all of them. */
+  /** Starts three nodes, with every shard replicated on all of them. */
   private async create(shards: number): Promise<void> {
     for (let i = 0; i < 3; i++) await this.start();
     await this.ask('init', { shards, replicas: 3, waitMs: 30_000, allowFewer: false });

@@ -7,7 +7,7 @@ import { inFolder, type BenchContext, type RunningSystem } from '../bench-contex
 import { until, type Child } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
-  /** Listeners that forward, one a node; the same for those that redirect, where the program has them. */
+  /** Each node's forwarding listener, and its redirecting listener if the build has one. */
   readonly forwardPorts: readonly number[];
   readonly movedPorts: readonly number[];
   readonly grpcPorts: readonly number[];

@@ -104,7 +104,7 @@ async function untilClients(client: RespClient, count: number): Promise<void> {
 
 describe('a live RESP port', () => {
   it.each(['end', 'destroy', 'resetAndDestroy'] as const)(
-    'E204 a blocked client whose socket gets %s takes nothing, also with commands behind the blocked one',
+    'E204 a blocked client whose socket gets %s consumes no element, even with more commands queued',
     async (close) => {
       const other = await connectPolite();
       const untilBlocked = (count: number): Promise<unknown> =>
@@ -140,7 +140,7 @@ describe('a live RESP port', () => {
   });
 
   it.each(['destroy', 'resetAndDestroy'] as const)(
-    'E204 a blocked client whose socket gets %s behind more than is read takes nothing',
+    'E204 a blocked client whose socket gets %s after unread input consumes no element',
     async (close) => {
       const other = await connectPolite();
       const client = await RawClient.open(node.ports.resp);

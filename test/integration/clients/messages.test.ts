@@ -104,7 +104,7 @@ it('Cluster clients publish and subscribe, on shard channels too', async () => {
   ]);
 });
 
-it('keyspace notifications come from every shard, and keys that expire are among them', async () => {
+it('keyspace notifications come from every shard, including for expired keys', async () => {
   const events = new Set<string>();
   const subscriber = ioredisAt(1);
   expect(await subscriber.config('SET', 'notify-keyspace-events', 'KEA')).toBe('OK');

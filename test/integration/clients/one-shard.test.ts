@@ -65,7 +65,7 @@ it('a transaction watches and changes any keys', async () => {
   }
 });
 
-it('clients keep to the database of their connection, also after all nodes were restarted', async () => {
+it('clients stay on their selected database, even after all nodes have restarted', async () => {
   const first = new Redis(portOf(0), { db: 0 });
   const other = new Redis(portOf(1), { db: 5 });
   await first.set('name', 'in 0');

@@ -152,7 +152,7 @@ function recipesOf(page: string): { title: string; program: string; out: string 
 }
 
 describe('@quorate/client', () => {
-  it('is small, has its licences, and has the versions of the repository', () => {
+  it('is small, includes its licenses, and has the same versions as the repository', () => {
     const inside = path.join(withClient, 'node_modules', '@quorate/client');
     const files = readdirSync(inside, { recursive: true, encoding: 'utf8' });
     expect(files).toEqual(expect.arrayContaining(['README.md', 'LICENSE']));

@@ -206,7 +206,7 @@ async function work(name: string, tally: Tally, isOver: () => boolean): Promise<
 }
 
 describe('a node that is killed under load', () => {
-  it('costs no acknowledged write, counts no increment twice, and leaves no call open', async () => {
+  it('causes no lost write, no duplicate increment and no hanging call', async () => {
     const tally: Tally = { written: new Map(), acked: [], unknown: [], definite: 0, slowestMs: 0 };
     let isOver = false;
     const workers = Array.from({ length: WORKERS }, (_, i) => work(`w${i}`, tally, () => isOver));

@@ -143,8 +143,8 @@ describe('the clock of a test cluster', () => {
       await cluster.clock.advance('1d');
       expect(await cache.increment('days')).toBe(day);
       for (const node of cluster.nodes) await withRedis(node, (redis) => redis.incr('forwarded'));
-      // Each of three replicas has a new session of the client, and of the two nodes that forward. The old ones have ended.
-      // The client goes on writing, since it waits only a second for its session.
+      // Each of the three replicas has a new session for the client and for the two forwarding nodes. The old sessions
+      // have expired. The client keeps writing, since it waits only a second for its session.
       const sessions = (): Promise<number> => cache.set('k', 'v').then(() => sumOf(cluster, 'sessions'));
       await expect.poll(sessions, { timeout: 60_000 }).toBe(9);
     }

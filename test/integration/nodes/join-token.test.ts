@@ -1,4 +1,4 @@
-/** Real servers that were given join tokens, and so demand them although they are on loopback. */
+/** Real servers with join tokens, which they therefore require even on loopback. */
 import { readFileSync, rmSync, statSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
 
@@ -22,7 +22,7 @@ function page(node: ServerNode, name: string): Promise<string> {
   );
 }
 
-it('a server joins once its file has a valid token, strangers stay out, and no key is shown anywhere', async () => {
+it('a server joins once its file has a valid token, others are rejected, and no key is ever shown', async () => {
   const [one, two] = (await nodePorts(2)) as [Ports, Ports];
   const file = sandbox.path('token');
   const first = new ServerNode(sandbox, 1, one, [], ['--single', '--shards', '1']);

@@ -43,7 +43,7 @@ const idsIn = (node: ServerNode, event: string): string[] =>
     .filter((line) => line.includes(`"event":"${event}"`))
     .map((line) => /"correlationId":"(\w{32})"/.exec(line)?.[1] ?? 'none');
 
-it('the nodes that greet each other are not among the clients', async () => {
+it('peer connections are not listed as clients', async () => {
   await until(
     async () => /\b1 client$/m.test((await quorate('clients')).out),
     'the command is the only client',
@@ -131,7 +131,7 @@ it('profiles are files that V8 has written, and none is overwritten', async () =
   expect(existsSync(sandbox.path('cpu'))).toBe(true);
 });
 
-it('a support bundle has all nodes, and without a majority what is left', async () => {
+it('a support bundle covers all nodes, or the remaining ones without a majority', async () => {
   const bundle = async (file: string, timeout: string): Promise<Map<string, string>> => {
     expect((await quorate(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
     expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);

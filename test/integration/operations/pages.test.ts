@@ -43,7 +43,7 @@ function figure(text: string, name: string, labels = ''): number {
   return sum;
 }
 
-it('says what is missing before it is a member, and that it is ready afterwards', async () => {
+it('reports what is missing before it joins, and reports ready afterward', async () => {
   await until(async () => {
     try {
       return (await page('/healthz')).status === 200;

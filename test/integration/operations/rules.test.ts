@@ -1,4 +1,4 @@
-/** A rule by key prefix in three processes: Redis clients and the SDK are refused alike, and only for that prefix. */
+/** A key prefix rule on three processes. It rejects Redis clients and the SDK alike, and only for that prefix. */
 import { expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '../../../src/sdk.js';

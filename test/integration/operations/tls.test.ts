@@ -1,6 +1,7 @@
 /**
- * TLS on real processes, with certificates of `quorate cert` (decision 0044): real clients at every port, a cluster that changes
- * to TLS node by node, and to another CA, while clients count. No count is refused, lost or made twice.
+ * TLS on real processes, with certificates from `quorate cert` (decision 0044). Real clients use every port, and a
+ * cluster switches to TLS node by node and then to another CA while clients increment counters. No increment may be
+ * rejected, lost or duplicated.
  */
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';

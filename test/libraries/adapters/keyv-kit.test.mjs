@@ -1,11 +1,12 @@
 /**
- * `quorate/keyv` under the test kit of Keyv, `@keyv/test-suite`.
+ * Runs Keyv's test kit, `@keyv/test-suite`, against `quorate/keyv`.
  *
- * Three of its tests write a value that lives for one or three seconds, and expect to read it. So that they can't fail on a slow
- * machine, Keyv's clock stands still, and the cluster keeps values longer. Expiry in the cluster is tested in `keyv.test.mjs`.
+ * Three of its tests write a value with a TTL of one or three seconds, and expect to read it. To keep them from failing
+ * on a slow machine, Keyv's clock is frozen and the cluster keeps values longer. `keyv.test.mjs` tests expiry in the
+ * cluster.
  *
- * The kit names vitest as a dependency, and never loads it. `../package.json` replaces it, and the lock file keeps the
- * replacement below the kit, where it does not hide the real one.
+ * The kit lists vitest as a dependency but never loads it. `../package.json` replaces it, and the lock file nests the
+ * replacement under the kit, where it doesn't shadow the real one.
  */
 import { keyvApiTests, keyvIteratorTests, keyvNamespaceTest, keyvValueTests } from '@keyv/test-suite';
 import Keyv from 'keyv';

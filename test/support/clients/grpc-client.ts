@@ -1,6 +1,6 @@
 /**
- * A client as any user of gRPC would make it from the protos: no code of the server's or of the SDK. 64-bit integers
- * are bigint-free numbers, bytes are Buffers, enums are names.
+ * A generic gRPC client built from the protos, with no server or SDK code. 64-bit integers are plain numbers, bytes are
+ * Buffers, and enums are names.
  */
 import path from 'node:path';
 import { Client, credentials, loadPackageDefinition, Metadata, status } from '@grpc/grpc-js';
@@ -66,7 +66,7 @@ export class GrpcClient {
     this.client.close();
   }
 
-  /** One unary call; its failure is an outcome. */
+  /** Makes a unary call. Failures are returned, not thrown. */
   call(
     method: string,
     request: Fields,
@@ -75,7 +75,7 @@ export class GrpcClient {
     return this.unary(METHODS, method, request, options);
   }
 
-  /** One call of an administrator. */
+  /** Makes an admin call. */
   admin(method: string, request: Fields): Promise<CallOutcome> {
     return this.unary(ADMIN, method, request, {});
   }

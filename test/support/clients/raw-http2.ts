@@ -35,7 +35,7 @@ export function http2Frame(
   return frame;
 }
 
-/** A header block of literals that no table remembers. Names are shorter than 127 bytes. */
+/** A header block of unindexed literals. Names must be shorter than 127 bytes. */
 export function headerBlock(headers: Readonly<Record<string, string>>): Buffer {
   const parts = Object.entries(headers).flatMap(([name, value]) => [
     Uint8Array.of(0, name.length),

@@ -121,7 +121,7 @@ export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length
   return `set ${textOf(args, 1)}=${length > 100 ? `(${length} bytes)` : textOf(args, 2)}`;
 }
 
-/** Stands for a front end's connection, or for another part that submitted a command to a replica. */
+/** Stands in for a client connection, or any other component that submits commands to a replica. */
 export class RecordingSink implements ResultSink {
   readonly unanswered = new PendingCounts();
   /** Everything in the order it came: `1: ok`, `2 refused NOT_LEADER 0: get a`. */
@@ -151,7 +151,7 @@ export class RecordingSink implements ResultSink {
     this.onLine(line);
   }
 
-  /** What came since the last call. */
+  /** Returns the lines recorded since the last call. */
   take(): string[] {
     return this.lines.splice(0);
   }

@@ -41,7 +41,7 @@ const KEYS = ['a', 'b'];
 /** Below the clock offset at which a node refuses to lead (clocks.ts). */
 const CLOCK_OFFSET_MS_MAX = 300;
 const TTL_MS_MAX = 60;
-/** Without faults; many election time-outs. */
+/** How long to wait without faults: many election timeouts. */
 const PATIENCE_MS = 20 * ELECTION_MS;
 const STEPS_OF_CHECK_MAX = 300_000;
 
@@ -256,7 +256,7 @@ export class GroupChaos {
     if (draw < 3) connection.set(key, prng.between(5, TTL_MS_MAX));
     else if (draw < 50) connection.get(key);
     else if (draw < 53) {
-      // The write is not to be seen by the read before it, which may have to wait for the log's time.
+      // The preceding read must not see the write, even if it has to wait for the log's time.
       connection.get(key);
       connection.set(key, prng.between(5, TTL_MS_MAX));
     }

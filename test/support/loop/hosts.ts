@@ -64,7 +64,7 @@ export class TestNode {
       peers: cluster.peers.networkOf(id),
       observer: null,
       fatal: (reason) => this.fatals.push(reason),
-      // Replica N of every group stands on node N.
+      // Replica N of every group is on node N.
       nodeOf: (_group, replica: number) => replica,
       mapVersion: () => 1,
       isStopping: (node) => cluster.stopping.has(node),
@@ -155,7 +155,7 @@ export class TestHosts {
   bootNumber: (node: number) => number = () => 1;
   /** Nodes that say that they are stopping. */
   readonly stopping = new Set<number>();
-  /** Nodes that are to lead nothing. */
+  /** Nodes that must not lead any group. */
   readonly evictsLeaders = new Set<number>();
   readonly snapshotBytesPerSecond: number;
 
@@ -166,7 +166,7 @@ export class TestHosts {
       remember?: boolean;
       wallOffsetsMs?: readonly number[];
       snapshotBytesPerSecond?: number;
-      /** Of the nodes' clocks: milliseconds of theirs per true one. */
+      /** Each node's clock speed relative to real time. */
       rates?: readonly number[];
       raft?: Partial<RaftOptions>;
     } = {},

@@ -101,7 +101,7 @@ export class ManualHost implements ReplicaHost {
     this.callbacks.push(run);
   }
 
-  /** Replica N stands on node N. */
+  /** Replica N is on node N. */
   nodeOf(_group: number, replica: number): number {
     return replica;
   }

@@ -99,7 +99,7 @@ export class ChaosChecks {
     this.demand(rule, false, `${what} ${texts.join(' ')}`);
   }
 
-  /** A new leader's votes, its own among them, are on the disks of every majority that it needs. */
+  /** A new leader's votes, including its own, must be durable on every majority that it needs. */
   private checkVotes(replica: TestReplica): void {
     const raft = replica.live;
     const hasVoted = (id: number): boolean => {
@@ -114,7 +114,7 @@ export class ChaosChecks {
     this.demandMajorities('votes are durable', replica, hasVoted, what);
   }
 
-  /** A leader that calls an entry committed has it, or had it, on the disks of every majority that it needs. */
+  /** A committed entry must be, or have been, durable on every majority that the leader needs. */
   private checkDurable(replica: TestReplica): void {
     const raft = replica.live;
     const index = raft.commit;

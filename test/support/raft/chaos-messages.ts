@@ -15,7 +15,7 @@ interface Acknowledged {
 }
 
 export class ChaosTalk {
-  /** By replica, over all its lives: the highest term in which it acknowledged or voted. */
+  /** By replica, across restarts: the highest term in which it acknowledged or voted. */
   private readonly promisedTerms = new Map<number, number>();
   /** By replica: the furthest that it acknowledged in its newest term. */
   private readonly acknowledged = new Map<number, Acknowledged>();
@@ -26,7 +26,7 @@ export class ChaosTalk {
     private readonly cluster: RaftCluster,
     private readonly checks: ChaosChecks,
     private readonly suspects: ReadonlySet<number>,
-    /** Then votes may be counted by an older configuration than what was committed needed. */
+    /** If members change, votes may be counted under an older configuration than the one that committed an entry. */
     private readonly membersChange: boolean,
   ) {}
 

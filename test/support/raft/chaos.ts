@@ -18,7 +18,7 @@ const PROMISE_STEPS = 1000;
 const PROMISE_STEPS_LONG = 3000;
 /** While a cluster heals all tick at once. */
 const HEALING_TICK_STEPS = 25;
-/** In ticks without faults, several election time-outs: for a follower that has to be sent a snapshot first, too. */
+/** Several election timeouts without faults, which is enough even for a follower that needs a snapshot first. */
 const READY_TICKS_MAX = 60;
 /**
  * The limit on messages in flight, chosen per run. A high limit makes most messages stale, and a low limit keeps them

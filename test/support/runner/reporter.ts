@@ -1,7 +1,7 @@
 /**
- * Our own reporter: a line per file, every failure whole, and `N passed, N failed` as the last line. Skipped tests are
- * named with their reason, since a test that silently doesn't run proves nothing. With QUORATE_TEST_COUNTS set, the
- * counts and failures go to that file, and the caller (scripts/test.mjs) prints them after all of its runs.
+ * A custom reporter that prints a line per file, every failure in full, and finally `N passed, N failed`. Skipped tests
+ * are listed with their reason, so that they don't go unnoticed. If QUORATE_TEST_COUNTS is set, the counts and failures
+ * go to that file, and scripts/test.mjs prints them after all of its runs.
  */
 import { writeFileSync } from 'node:fs';
 import type { UserConsoleLog } from 'vitest';
