@@ -50,7 +50,7 @@ export interface ModelOptions {
   readonly settings?: Readonly<Record<string, string>>;
 }
 
-/** A number for each slot. */
+/** One number per slot. */
 class SlotFigures {
   private readonly sums = new Float64Array(SLOT_COUNT + 1);
   private readonly points = new Map<string, ShardUsage['byLoad']>();
@@ -87,7 +87,7 @@ export class LoadModel {
   links: LinkedKeys[] = [];
   memoryProblem: string | null = null;
   readonly down = new Set<NodeId>();
-  /** Shards that another node than the preferred one leads. */
+  /** Shards whose leader isn't the preferred node. */
   readonly displaced = new Map<GroupId, NodeId>();
   private loads = new SlotFigures(() => 0);
   private sizes = new SlotFigures(() => 0);
@@ -145,7 +145,7 @@ export class LoadModel {
     return loads;
   }
 
-  /** How far the worst node is from the mean, as a part of the mean. */
+  /** The largest deviation of a node's load from the mean, as a fraction of the mean. */
   deviation(): number {
     const loads = this.nodeLoads();
     const mean = loads.reduce((sum, load) => sum + load, 0) / loads.length;
@@ -156,7 +156,7 @@ export class LoadModel {
     this.balancer = this.createBalancer();
   }
 
-  /** Returns the decisions of that time. */
+  /** Returns the decisions made during the run. */
   run(minutes: number): string[] {
     const before = this.decisions.length;
     for (const endMs = this.nowMs + minutes * MINUTE_MS; this.nowMs < endMs; this.nowMs += STEP_MS) {

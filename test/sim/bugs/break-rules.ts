@@ -1,10 +1,10 @@
 /**
- * Bugs planted on purpose, to prove that the checkers would see them. Each wraps the consensus core as the node
- * builds it and breaks one promise; the node under test is otherwise the real one.
+ * Deliberate bugs that prove that the checkers can detect them. Each wraps the node's consensus core and breaks one
+ * guarantee. The rest of the node is unchanged.
  *
- *  vote_before_persist   a vote leaves before it is durable: a crash forgets it, and the voter votes again
- *  ack_before_fsync      an append is acknowledged before it is durable: power loss takes what a quorum "has"
- *  read_without_quorum   a leader answers reads on its own word: a deposed one answers with old values
+ * - `vote_before_persist`: a vote is sent before it is durable, so the voter can vote again after a crash.
+ * - `ack_before_fsync`: an append is acknowledged before it is durable, so a power loss can drop committed entries.
+ * - `read_without_quorum`: a leader serves reads without confirming them, so a deposed leader returns stale values.
  */
 import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../../../src/base/index.js';
 import type {
@@ -28,7 +28,7 @@ import type { FaultKind } from '../faults/fault-plan.js';
 
 export const BREAK_RULES = ['vote_before_persist', 'ack_before_fsync', 'read_without_quorum'] as const;
 export type BreakRule = (typeof BREAK_RULES)[number];
-/** The faults that give each bug its moment. */
+/** The faults that trigger each bug. */
 export const BREAK_FAULTS: Readonly<Record<BreakRule, readonly FaultKind[]>> = {
   vote_before_persist: ['strike_election', 'crash'],
   ack_before_fsync: ['strike_acknowledgement', 'crash'],
@@ -55,7 +55,7 @@ export function breakRaft(create: RaftFactory, rule: BreakRule): RaftFactory {
   };
 }
 
-/** Passes everything on; the broken ones change one thing. */
+/** Delegates every call. Each subclass breaks one behavior. */
 class WrappedRaft implements Raft {
   constructor(protected readonly inner: Raft) {}
 
@@ -185,7 +185,7 @@ class WrappedRaft implements Raft {
   }
 }
 
-/** Sends at once what must wait for the disk. */
+/** Sends messages immediately instead of waiting for the fsync. */
 class EarlySender extends WrappedRaft {
   constructor(
     inner: Raft,
@@ -204,7 +204,7 @@ class EarlySender extends WrappedRaft {
   }
 }
 
-/** Confirms a read the moment a replica that thinks it leads is asked. */
+/** Confirms a read immediately if the replica considers itself the leader. */
 class LonelyReader extends WrappedRaft {
   private answers: ReadOutcome[] = [];
   private lastNumber: ReadyNumber = 0;
@@ -240,7 +240,7 @@ class LonelyReader extends WrappedRaft {
   }
 }
 
-/** A Ready that the core knows nothing of: it bears the number of the last real one, and has nothing to persist. */
+/** A synthetic Ready. It reuses the number of the last real one, and has nothing to persist. */
 function readsOnly(number: ReadyNumber, reads: readonly ReadOutcome[]): Ready {
   return {
     number,

@@ -1,12 +1,11 @@
 /**
- * Bugs planted in the client path, to prove that the checkers would see them. Each stands between the simulated clients
- * and the SDK's engine, and breaks one of its promises.
+ * Deliberate bugs in the client path that prove that the checkers can detect them. Each sits between the simulated
+ * clients and the SDK's engine, and breaks one of its guarantees.
  *
- *  repeat_unknown_write   a write without an answer after part of its time is sent again, as is one whose outcome is
- *                         unknown for another reason: what took effect does so twice
- *  deny_unknown_write     a write whose outcome is unknown is called refused: what was denied shows up
- *  old_version            now and then an answer tells the version before: what is compared by it is not what was read
- *  lost_answer            now and then an answer is lost: the call never ends
+ * - `repeat_unknown_write`: a write that times out early or has an unknown outcome is resent, so it can apply twice.
+ * - `deny_unknown_write`: a write with an unknown outcome is reported as rejected, although it may have been applied.
+ * - `old_version`: a response sometimes has the previous version, which doesn't match the value that was read.
+ * - `lost_answer`: a response is sometimes dropped, so the call never settles.
  */
 import { Prng, QuorateError } from '../../../src/base/index.js';
 import { RequestDispatcher, type ClientOperation, type OperationAnswer } from '../../../src/client/index.js';
@@ -21,7 +20,7 @@ export const CLIENT_BUGS = [
   'lost_answer',
 ] as const;
 export type ClientBug = (typeof CLIENT_BUGS)[number];
-/** The faults that give each bug its moment. */
+/** The faults that trigger each bug. */
 export const CLIENT_BUG_FAULTS: Readonly<Record<ClientBug, readonly FaultKind[]>> = {
   repeat_unknown_write: ['slow_disk', 'cut_client', 'bad_network'],
   deny_unknown_write: ['crash', 'bad_network'],
@@ -29,11 +28,11 @@ export const CLIENT_BUG_FAULTS: Readonly<Record<ClientBug, readonly FaultKind[]>
   lost_answer: ['crash'],
 };
 
-/** How often a bug without a cause shows. */
+/** The probability of the bugs that need no trigger. */
 const CHANCE = 0.02;
-/** The part of a call's time that each attempt gets. */
+/** The fraction of a call's timeout that each attempt gets. */
 const ATTEMPT_PART = 0.2;
-/** With less than this left nothing is repeated. */
+/** A call with less time remaining isn't retried. */
 const LEFT_MS_MIN = 20;
 
 export function isClientBug(name: string): name is ClientBug {
@@ -49,7 +48,7 @@ export function brokenEngine(bug: ClientBug): CreateEngine {
 
 class BrokenEngine implements SdkEngine {
   private isClosed = false;
-  /** What the engine knows an operation as: another object, and another handle once it was repeated. */
+  /** The operation and handle that the engine sees. The handle changes with each retry. */
   private readonly known = new WeakMap<ClientOperation, { operation: ClientOperation; handle: number }>();
 
   constructor(

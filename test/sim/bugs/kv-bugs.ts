@@ -1,10 +1,10 @@
 /**
- * Bugs planted in the state machine, to prove that the checkers would see them.
+ * Deliberate bugs in the state machine that prove that the checkers can detect them.
  *
- *  ignore_sessions   the fields of sessions are not looked at when an entry is applied: what is sent again applies again
- *  ignore_databases  every write changes database 0, and every read reads its own database
- *  keep_half_scripts what a script has written stays, though the script failed
- *  misplace_elements a long list inserts an element one place too early, on all replicas alike
+ * - `ignore_sessions`: session fields are ignored when an entry is applied, so a retried write applies twice.
+ * - `ignore_databases`: every write goes to database 0, while reads use the selected database.
+ * - `keep_half_scripts`: the writes of a failed script aren't rolled back.
+ * - `misplace_elements`: a long list inserts an element one position too early, on all replicas.
  */
 import { appendCommand, beginEntry, ByteReader, ByteWriter, finishEntry } from '../../../src/base/index.js';
 import {
@@ -28,7 +28,7 @@ export const KV_BUGS = [
   'misplace_elements',
 ] as const;
 export type KvBug = (typeof KV_BUGS)[number];
-/** The faults that give each bug its moment. */
+/** The faults that trigger each bug. */
 export const KV_BUG_FAULTS: Readonly<Record<KvBug, readonly FaultKind[]>> = {
   ignore_sessions: ['isolate_leader', 'cut_client', 'crash'],
   ignore_databases: ['crash'],
@@ -45,7 +45,7 @@ export function isKvBug(name: string): name is KvBug {
   return (KV_BUGS as readonly string[]).includes(name);
 }
 
-/** A state machine with the bug; everything else is the real one's. */
+/** The real state machine with one planted bug. */
 export function brokenKv(bug: KvBug, options: KvOptions): Kv {
   const kv = createKv(options);
   const { apply } = kv;

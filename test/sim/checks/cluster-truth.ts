@@ -1,6 +1,6 @@
 /**
- * What group 0 has decided, as of the newest entry that any of its replicas applied: its entries, applied once more by a state
- * machine that no node has. It is ahead of what each node knows, or equal.
+ * The meta group's state as of the newest entry that any of its replicas has applied. A separate state machine replays
+ * the entries, so it is at least as current as every node.
  */
 import type { GroupId, LogIndex, NodeId, ReplicaId } from '../../../src/base/index.js';
 import { MetaMachine, REPLICA_ID_GAP, type MetaState } from '../../../src/meta/index.js';
@@ -8,14 +8,14 @@ import type { ReplicaObserver } from '../../../src/ports/index.js';
 import { EntryKind } from '../../../src/raft/index.js';
 
 export class ClusterTruth {
-  /** Of all shards that ever existed. */
+  /** The highest id of any shard that has ever existed. */
   highestGroup: GroupId = 0;
   private readonly machine = new MetaMachine(() => undefined);
   private applied: LogIndex = 0;
-  /** Group 0 went on from one copy, and left out entries that were applied: the machine can't follow. */
+  /** The meta group was recovered from one replica and lost applied entries, so this state machine can't follow it. */
   private isLost = false;
 
-  /** Null: there is no cluster yet, or nobody can tell any more. */
+  /** Null if there is no cluster yet, or its state is no longer known. */
   get state(): MetaState | null {
     return this.isLost || this.machine.state.clusterId === '' ? null : this.machine.state;
   }
@@ -24,7 +24,7 @@ export class ClusterTruth {
     return this.state?.nodes.some(({ id, state }) => id === node && state === 'removed') === true;
   }
 
-  /** An entry was applied by a replica of group 0. Others did, or will do, the same. True when it changed the state. */
+  /** Called whenever a meta group replica applies an entry. Returns true if the entry changed the state. */
   onApply(id: ReplicaId, { index, term, kind, data }: Parameters<ReplicaObserver['onApply']>[3]): boolean {
     this.isLost ||= id >= REPLICA_ID_GAP;
     if (this.isLost || index <= this.applied) return false;

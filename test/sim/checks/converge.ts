@@ -1,9 +1,8 @@
 /**
- * Liveness: after everything is repaired, the cluster must come together. Every group has one leader, of which all its
- * nodes know, and a configuration that is not joint; exactly its members are there, each on the node where it is at
- * home, at one applied index with one state hash, with nothing left uncommitted. Replicas that damage made suspect have
- * been replaced, and those that were removed are gone, with their files. Of machines that were left out for good nothing is asked. Left
- * alone, every group falls asleep.
+ * Liveness check: once all faults are repaired, the cluster must converge. Every group has one leader that all its
+ * nodes recognize, and a configuration that isn't joint. Exactly its members exist, each on its assigned node, with the
+ * same applied index and state hash and nothing uncommitted. Suspect replicas have been replaced, and removed replicas
+ * have been deleted along with their files. Permanently excluded machines are ignored. When idle, every group quiesces.
  */
 import { must } from '../../../src/base/index.js';
 import type { ReplicaStatus } from '../../../src/node/api.js';
@@ -14,7 +13,7 @@ interface Found {
   readonly replica: ReplicaStatus;
 }
 
-/** What is still missing, in words; null when the cluster has converged. */
+/** Describes what is still missing, or returns null if the cluster has converged. */
 export function whatIsMissing(cluster: SimCluster): string | null {
   const groups = new Map<number, Found[]>();
   for (const machine of cluster.machines) {
@@ -93,7 +92,7 @@ function differenceOf(leader: ReplicaStatus, replica: ReplicaStatus): string | n
   return null;
 }
 
-/** Plans under way, as whoever coordinates says; null when there are none, and somebody coordinates. */
+/** Describes the coordinator's open plans. Returns null if there is a coordinator and it has none. */
 export function whatIsPlanned(cluster: SimCluster): string | null {
   const [coordinator] = cluster.leaders(0);
   const open = coordinator === undefined ? null : (cluster.status(coordinator)?.openPlans ?? null);
@@ -117,7 +116,7 @@ function describeMeta(cluster: SimCluster): string {
   return seen.join('; ');
 }
 
-/** Which groups are still awake, in words; null when all sleep on every machine. */
+/** Describes the groups that aren't quiesced. Returns null if all are quiesced on every machine. */
 export function whatIsAwake(cluster: SimCluster): string | null {
   for (const machine of cluster.machines) {
     const awake = cluster.status(machine)?.replicas.filter((replica) => !replica.quiesced) ?? [];

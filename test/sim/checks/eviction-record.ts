@@ -21,7 +21,9 @@ function stateOf(kv: Kv): ShardState {
 
 export class EvictionRecord {
   readonly operations: RecordedOperation[] = [];
-  /** Items on record, by hash and version: each replica applies the same evictions, some of them again after a restart. */
+  /**
+   * Recorded items, by hash and version. Every replica applies the same evictions, and replays some after a restart.
+   */
   private readonly known = new Set<string>();
   private readonly item = new Item();
 
@@ -47,7 +49,7 @@ export class EvictionRecord {
       const length = reader.u32();
       const end = reader.position + length;
       if (length > 0 && data[reader.position] === Op.evict) {
-        // Behind another command the table might have changed by then.
+        // If another command came first, it could change the table before the evictions.
         assert(place === 0, 'evictions come first in their entry');
         this.note(kv, stampMs, new ByteReader(data, reader.position + COMMAND_HEADER_BYTES, end));
       }

@@ -1,8 +1,8 @@
 /**
- * No key has two owners, judged by the shards' own states and not by any map.
+ * Checks that no key has two owners, based on the shards' own states rather than on a map.
  *
- * A shard's state is that after the newest entry that any of its replicas has applied. A replica that lags may still think that
- * it owns a key, but can't commit a write or confirm a read before it has caught up.
+ * A shard's state is taken from the newest entry that any of its replicas has applied. A lagging replica may still
+ * consider itself a key's owner, but it can't commit a write or confirm a read until it has caught up.
  */
 import {
   encodeUtf8,
@@ -26,7 +26,7 @@ export interface ShardFacts {
   readonly isPrepared: boolean;
   readonly hasReceived: boolean;
   readonly hasStrays: boolean;
-  /** Of transactions across shards. */
+  /** Prepared parts of cross-shard transactions. */
   readonly preparedParts: number;
   readonly commitRecords: number;
 }
@@ -47,7 +47,7 @@ export function factsOf(machine: object): ShardFacts | null {
 }
 
 export class KeyOwners {
-  /** A group went on after it had lost its majority, and maybe entries, so its newest state is unknown. */
+  /** A group was recovered after losing its majority and possibly entries, so its newest state is unknown. */
   isLost = false;
   private readonly shards = new Map<GroupId, ShardFacts>();
   private readonly applied = new Map<GroupId, LogIndex>();

@@ -1,8 +1,8 @@
 /**
- * One owner of every slot for each version of the shard map, whoever goes by it and whenever: what group 0 decided under a
- * version, and what a node has under it, is what every other node, and every later life of it, has.
+ * Checks that each slot has one owner in each version of the shard map. For a given version, the meta group and all
+ * nodes must have the same map, including across restarts.
  *
- * Whole maps are compared as text, each time that somebody takes one. Memory: the newest `VERSIONS` versions are kept.
+ * Whole maps are compared as text whenever a node adopts one. The newest `VERSIONS` versions are kept.
  */
 import { SLOT_COUNT, type MapVersion } from '../../../src/base/index.js';
 import type { RoutingMap } from '../../../src/ports/index.js';
@@ -12,7 +12,7 @@ const VERSIONS = 2_000;
 export class MapAgreement {
   private readonly known = new Map<MapVersion, { readonly text: string; readonly who: string }>();
 
-  /** What contradicts the rule, in words; null when nothing does. */
+  /** Describes the violation, or returns null if there is none. */
   take(who: string, map: RoutingMap): string | null {
     const wrong = whatIsUnowned(map);
     if (wrong !== null) return `map ${map.version} of ${who}: ${wrong}`;
@@ -42,7 +42,7 @@ function whatIsUnowned({ shards }: RoutingMap): string | null {
   return next === SLOT_COUNT ? null : `slot ${next} belongs to nobody`;
 }
 
-/** The order of the replicas counts: the first is to lead. */
+/** Replica order matters, because the first replica is the preferred leader. */
 function describeShards({ shards }: RoutingMap): string {
   return shards
     .map(({ id, firstSlot, lastSlot, replicas }) => {

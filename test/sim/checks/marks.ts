@@ -1,9 +1,9 @@
 /**
- * Coverage marks: which rare paths a run took. They are read off what a node tells anyhow (its log lines, its figures,
- * the observer's calls, what its consensus cores hand out), so that they cost a production node nothing. A batch prints
- * their counts, and a long one fails when a required mark was never hit: such a batch proved less than it claims.
+ * Coverage marks record which rare paths a run took. They are derived from what a node already reports (log lines,
+ * statistics, observer calls and consensus core output), so they cost nothing in production. A batch prints the counts,
+ * and a long batch fails if a required mark was never hit.
  *
- * To add a mark: name it in `MARKS`, hit it below, and leave it out of `NOT_REQUIRED`.
+ * To add a mark, name it in `MARKS`, hit it below, and leave it out of `NOT_REQUIRED`.
  */
 import type { GroupId, LogIndex, MetricsRegistry, NodeId, ReplicaId, Term } from '../../../src/base/index.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
@@ -74,7 +74,7 @@ export const MARKS = [
 ] as const;
 export type Mark = (typeof MARKS)[number];
 
-/** Rarer than a batch of minutes can promise. */
+/** Too rare to guarantee in a batch that runs for minutes. */
 const NOT_REQUIRED: ReadonlySet<Mark> = new Set([
   'clock_off',
   'overloaded',
@@ -118,7 +118,7 @@ const OF_FIGURES: Readonly<Record<string, Mark>> = {
 };
 
 export class Marks implements ClusterMarks {
-  /** What a node has logged that must never happen. */
+  /** A logged event that must never occur. */
   violation: string | null = null;
   readonly counts = new Map<Mark, number>();
 
@@ -155,7 +155,7 @@ export class Marks implements ClusterMarks {
     this.hit('removed_node_ended');
   }
 
-  /** Looks at what a core hands out, on its way to the node. */
+  /** Inspects a core's output before the node receives it. */
   onRaft(raft: Raft): void {
     const take = raft.ready.bind(raft);
     raft.ready = () => {
@@ -165,7 +165,7 @@ export class Marks implements ClusterMarks {
     };
     const apply = raft.applyConfiguration.bind(raft);
     raft.applyConfiguration = (next) => {
-      // Once for a change: by the leader that applies it.
+      // Counted once per change, by the leader that applies it.
       if (raft.role === 'leader') this.onChange(raft.configuration, next);
       apply(next);
     };
@@ -197,7 +197,7 @@ interface Told {
   snapshots: number;
 }
 
-/** Passes on what replicas tell, and marks what is rare in it. */
+/** Forwards replica events, and marks the rare ones. */
 export class MarkingObserver implements ReplicaObserver {
   private readonly replicas = new Map<string, Told>();
 

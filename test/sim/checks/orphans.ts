@@ -1,13 +1,13 @@
 /**
- * No orphan lives past the janitor's period (docs/decisions/0016-coordinator.md):
+ * Checks that no orphan outlives the janitor's period (docs/decisions/0016-coordinator.md). There are two kinds:
  *
- *  - a replica, or a checkpoint file, on a node that has no place in its group by group 0's word: the node asks about it every
- *    second, and deletes it
- *  - a learner that no unfinished move and no suspect replica beside it explains: whoever coordinates looks for such from 3 s
- *    after its begin on, waits 5 s, and tries every 5 s
+ * - A replica or checkpoint file on a node that the meta group doesn't list for its group. The node checks for these
+ *   every second and deletes them.
+ * - A learner that belongs to no unfinished move and replaces no suspect replica. The coordinator starts looking for
+ *   these 3 s after it takes over, waits 5 s, and retries every 5 s.
  *
- * Time counts only as long as they can do so without a break: the node, the leader of the group and whoever coordinates run,
- * hear each other, and stay the same. Looked at a few times a second of virtual time.
+ * Time counts only while cleanup can proceed uninterrupted: the node, the group's leader and the coordinator are
+ * running, connected and unchanged. The check runs a few times per simulated second.
  */
 import type { GroupId, NodeId } from '../../../src/base/index.js';
 import { isMoveOver, isPlanOver, membersOf, type MetaState, type Move } from '../../../src/meta/index.js';
@@ -18,7 +18,7 @@ import type { Machine, SimCluster } from '../world/cluster.js';
 import type { SimLoop } from '../world/loop.js';
 import type { SimNetwork } from '../world/network.js';
 
-/** To hear of the group's new members, to ask, and to delete. */
+/** Time to learn the group's new members, confirm them, and delete the replica. */
 export const REPLICA_MS_MAX = 5_000;
 export const LEARNER_MS_MAX = 15_000;
 const LOOK_MS = 250;
@@ -36,25 +36,25 @@ interface Running {
 }
 
 interface Orphan {
-  /** With all that must stay the same. */
+  /** Includes everything that must stay unchanged. */
   readonly key: string;
   readonly what: string;
   readonly msMax: number;
 }
 
 export class Orphans {
-  /** Since when each is there, by key. */
+  /** When each orphan was first seen, by key. */
   private since = new Map<string, number>();
   private nextLookMs = 0;
 
   constructor(private readonly world: OrphanWorld) {}
 
-  /** Throws when one is there for too long; to be called as often as one likes. */
+  /** Throws if an orphan has existed for too long. Can be called at any rate. */
   check(): void {
     if (this.world.loop.now() >= this.nextLookMs) this.look();
   }
 
-  /** One that is there now, in words; null when there is none. */
+  /** Describes a current orphan, or returns null if there is none. */
   missing(): string | null {
     return this.look()[0]?.what ?? null;
   }
@@ -94,7 +94,7 @@ export class Orphans {
     return orphans;
   }
 
-  /** Nodes that are at work, and know of a leader for every group. */
+  /** Running nodes that have a leader for every group. */
   private running(): Running[] {
     const { cluster, loop } = this.world;
     return cluster.machines.flatMap((machine) => {
@@ -114,7 +114,7 @@ function leads({ replicas }: NodeStatus, group: GroupId): boolean {
   return replicas.some((replica) => replica.group === group && replica.role === 'leader');
 }
 
-/** What the node has of the group, and should not have. */
+/** The group's replicas and files that shouldn't be on this node. */
 function whatIsHomeless(state: MetaState, { machine, status }: Running, group: GroupId): Orphan[] {
   const node = machine.nodeId;
   const seats = [...(membersOf(state, group)?.replicas ?? []), ...(openMove(state, group)?.add ?? [])];
@@ -130,7 +130,7 @@ function whatIsHomeless(state: MetaState, { machine, status }: Running, group: G
   return [orphan(`${key}/${replica.replica}`, what, REPLICA_MS_MAX)];
 }
 
-/** Learners of a shard that nobody needs. Group 0's own are the planner's affair: with two nodes one stays. */
+/** A shard's unneeded learners. The planner manages the meta group's learners, and keeps one in a two-node cluster. */
 function whatIsUnexplained(state: MetaState, group: GroupId): Orphan[] {
   const shard = state.shards.find(({ id }) => id === group);
   if (shard === undefined || openMove(state, group) !== null) return [];
@@ -143,7 +143,7 @@ function whatIsUnexplained(state: MetaState, group: GroupId): Orphan[] {
     });
 }
 
-/** A suspect replica and its successor stand on one node for a while. */
+/** A suspect replica and its replacement share a node for a while. */
 function isShared(node: NodeId, replicas: readonly { readonly node: NodeId }[]): boolean {
   return replicas.filter((replica) => replica.node === node).length > 1;
 }

@@ -1,4 +1,7 @@
-/** Checks the rules by key prefix of a shard against its items: the usage is their sum, and none outlives its rule. */
+/**
+ * Checks a shard's prefix rules against its items. Each rule's usage must be the sum of its items, and no item may live
+ * longer than its rule allows.
+ */
 import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 

@@ -1,6 +1,6 @@
 /**
- * At the end of a run, what an operator would do: `quorate shard verify` of every shard. All replicas must be equal, and
- * what lies in their memory must be what was put there, after all that the run did to them.
+ * Runs `quorate shard verify` on every shard at the end of a run. All replicas must be equal, and their memory must be
+ * intact.
  */
 import { must, type GroupId } from '../../../src/base/index.js';
 import type { ControlMethods } from '../../../src/ports/index.js';
@@ -17,7 +17,10 @@ export class ShardVerification {
     this.left = cluster.shardIds;
   }
 
-  /** Asks on; what is still missing, in words, and null when every shard is good. Throws when one is not. */
+  /**
+   * Continues the verification. Describes what is still missing, or returns null once every shard has passed. Throws if
+   * a shard fails.
+   */
   missing(): string | null {
     const { cluster } = this;
     const [group] = this.left;
@@ -34,7 +37,7 @@ export class ShardVerification {
     return `shard ${group} is not verified: ${this.last}`;
   }
 
-  /** Who could not be reached is asked again, unless it is gone for good. */
+  /** Retries unreachable replicas unless their node is permanently down. */
   private judge({ group, replicas }: Verified): void {
     for (const { node, verdict, detail } of replicas) {
       if (verdict === 'equal' || this.cluster.isGone(node)) continue;

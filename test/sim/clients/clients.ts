@@ -1,10 +1,10 @@
 /**
- * Simulated clients: plain RESP over simulated streams, to any node.
+ * Simulated clients that send RESP over simulated streams to any node.
  *
- * A connection has a few lanes; each lane is a closed loop (ask, wait, think), and the lanes of a connection
- * pipeline. A lane is one client of the history, and takes a fresh number after an unknown outcome. A connection
- * that closes, or whose oldest request gets no answer in time, leaves all its open requests unknown and goes to
- * another node. After a definite failure a lane waits longer, so that an outage isn't all that a run consists of.
+ * A connection pipelines a few lanes, and each lane is a closed loop (send, wait, think). A lane is one client in the
+ * history, and takes a new number after an unknown outcome. If a connection closes or its oldest request times out, its
+ * open requests become unknown and it moves to another node. A lane waits longer after a definite failure, so that
+ * outages don't dominate the history.
  */
 import { must, type Prng } from '../../../src/base/index.js';
 import type { ByteStream, StreamHandler } from '../../../src/ports/index.js';
@@ -32,11 +32,11 @@ export interface ClientWorld {
   readonly thinkMsMax: number;
 }
 
-/** Longer than a node's own request time-out, so that its honest "unknown" comes first. */
+/** Longer than a node's request timeout, so that the node reports an unknown outcome first. */
 const REPLY_TIMEOUT_MS = 4_000;
 const RECONNECT_MS = 40;
 const AFTER_FAILURE_MS = 120;
-/** A lane that asks takes along all that think: one write, as pipelines have it. */
+/** The chance that all thinking lanes join a request, so that they are pipelined in one write. */
 const BURST_CHANCE = 0.4;
 
 interface Pending {
@@ -47,7 +47,7 @@ interface Pending {
 
 interface Lane {
   client: number;
-  /** A request is under way. */
+  /** A request is in flight. */
   busy: boolean;
   /** Cancels the timer of a lane that thinks. */
   stopThinking: (() => void) | null;
@@ -68,16 +68,16 @@ export class SimConnection {
   /** The database that the connection has selected. */
   private database = 0;
   private stream: ByteStream | null = null;
-  /** Somebody answered the greeting: what is asked before may never have left, and would be unknown for nothing. */
+  /** The handshake got a reply. Earlier requests might never be sent, and would needlessly count as unknown. */
   private greeted = false;
   private replies = new RespReplies();
-  /** Grows with every connection: what an older stream still says is not heard. */
+  /** Incremented for each connection, so that data from older streams is ignored. */
   private generation = 0;
   private position = 0;
   private stopped = false;
   private script: Request[] = [];
   private isScripted = false;
-  /** Requests of the script that are under way. */
+  /** Scripted requests in flight. */
   private readonly scripted = new Set<Request>();
 
   constructor(
@@ -97,7 +97,7 @@ export class SimConnection {
     this.connect();
   }
 
-  /** No new requests; those under way are answered or become unknown. */
+  /** Stops sending. Requests in flight get a reply or become unknown. */
   stop(): void {
     this.stopped = true;
   }
@@ -110,12 +110,12 @@ export class SimConnection {
     this.wroteSince = false;
   }
 
-  /** Instead of drawn requests: reads these keys, each until it succeeds. */
+  /** Stops random requests and reads these keys, retrying each until it succeeds. */
   readAll(keys: readonly string[]): void {
     this.runScript(keys.map((key) => get(key)));
   }
 
-  /** Instead of drawn requests: writes to these keys, each until one succeeds. */
+  /** Stops random requests and writes these keys, retrying each until it succeeds. */
   writeAll(keys: readonly string[]): void {
     const client = must(this.lanes[0], 'lane').client;
     this.runScript(keys.map((key) => this.workload.putTo(key, client)));
@@ -153,7 +153,7 @@ export class SimConnection {
     this.giveUpLater(() => !this.greeted);
   }
 
-  /** Closes this connection when it is still the same and still hopeless after the time-out. */
+  /** Closes the connection if it hasn't been replaced and is still stuck after the timeout. */
   private giveUpLater(hopeless: () => boolean): void {
     const generation = this.generation;
     this.world.loop.schedule(this.owner, REPLY_TIMEOUT_MS, () => {
@@ -237,7 +237,7 @@ export class SimConnection {
       this.greeted = true;
       return this.wake();
     }
-    // A node that belongs to no cluster says so, and closes the connection: another one is tried.
+    // A node that isn't in a cluster returns an error and closes the connection, so try another node.
     if (!this.greeted && reply.kind === 'error' && reply.text.startsWith('CLUSTERDOWN')) return;
     const pending = this.pending.shift();
     if (pending === null) return checkSelected(reply);
@@ -278,20 +278,20 @@ export class SimConnection {
     if (took) checkers.onAcknowledgedValue(String(request.value));
   }
 
-  /** What did not succeed is asked again; a write with another value, since the first may still take effect. */
+  /** Retries a failed request. A write gets a new value, because the first attempt may still take effect. */
   private retryScripted(request: Request): void {
     if (!this.scripted.delete(request)) return;
     const { client } = must(this.lanes[0], 'lane');
     this.script.push(request.op === 'get' ? request : this.workload.putTo(request.key, client));
   }
 
-  /** Bursts and pauses: many operations meet, and yet a run is long enough for faults. */
+  /** Alternates bursts and pauses, so that operations overlap but the run still lasts long enough for faults. */
   private thinkMs(): number {
     return this.prng.chance(0.4) ? this.prng.below(5) : this.prng.below(this.world.thinkMsMax);
   }
 }
 
-/** In a cluster of an older version SELECT is refused, and then the requests behind it must be, too. */
+/** An older cluster version rejects SELECT, and must then also reject the requests that follow it. */
 function checkSelected(reply: RespReply): void {
   const isRefused = reply.kind === 'error' && reply.text.includes('until the cluster upgrade is finished');
   if (reply.kind !== 'status' && !isRefused)

@@ -1,8 +1,8 @@
 /**
- * A client's engine that counts for itself, beside what its client asks: a closed loop of increments of a key that nobody
- * else knows. The sums that it is told are the proof: no increment counts twice, and none that was acknowledged is missing.
+ * A client engine that also increments a private key in a closed loop. The returned totals prove that no increment
+ * applies twice and no acknowledged increment is lost:
  *
- *   sum told >= acknowledged so far, and <= acknowledged + of unknown outcome; so equal while none is unknown
+ * acknowledged <= total <= acknowledged + increments with an unknown outcome
  */
 import { encodeUtf8, QuorateError } from '../../../src/base/index.js';
 import {
@@ -24,7 +24,7 @@ const PAUSE_MS = 15;
 const TIMEOUT_MS = 3_000;
 const IDLE_MS = 1_000;
 
-/** Of all engines of a run. */
+/** Totals across all engines in a run. */
 export class CountTotals {
   acknowledged = 0;
   unknown = 0;
@@ -72,7 +72,7 @@ export class CountingEngine implements SdkEngine {
     this.inner.close();
   }
 
-  /** Counts as long as its client asks: a run waits at its end until nobody writes. */
+  /** Counts only while its client is active, because a run ends by waiting for all writes to stop. */
   private goOn(): void {
     this.lastSubmitMs = this.ports.clock.monoMs();
     if (this.isCounting) return;

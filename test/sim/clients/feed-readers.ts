@@ -1,10 +1,10 @@
 /**
- * Readers of change feeds in a simulated cluster, two for each shard. Each has one position, goes with it from node to
- * node as they live and die, and keeps a copy by the events alone (feed-follower.ts says what it refuses). Wherever one
- * reads to the end its copy must be the replica's state; an event must be the same at whichever replica it is read; and
- * whoever waits must be called when there is more.
+ * Change feed readers in a simulated cluster, two per shard. Each keeps its position as it moves between nodes, and
+ * builds a copy of the shard from events alone (see feed-follower.ts for its checks). At the end of a feed, the copy
+ * must equal the replica's state. An event must be identical on all replicas, and a waiting reader must be woken when
+ * there are new events.
  *
- * They run between events, outside the loop: a run is the same with them and without.
+ * Readers run between events, outside the loop, so they don't affect the run.
  */
 import { must, type GroupId, type Prng } from '../../../src/base/index.js';
 import type { ChangeSubscriptions } from '../../../src/group/index.js';
@@ -16,15 +16,15 @@ import type { SimCluster } from '../world/cluster.js';
 
 const READERS_OF_A_SHARD = 2;
 const MOVE_CHANCE = 0.02;
-/** Without this some hurry behind, and others are always at the end. */
+/** Makes some readers lag while others stay at the end of the feed. */
 const READ_CHANCE = 0.4;
 const VERIFY_CHANCE = 0.1;
 const STEPS_MAX = 20;
 const BYTES_MAX = [1, 100, 1000, 100_000];
-/** Of a shard, to compare what replicas tell. */
+/** Events kept per shard, for comparing replicas. */
 const EVENTS_KEPT = 4000;
 
-/** What was told of one shard. */
+/** The events that were read from one shard. */
 class ToldEvents {
   private readonly texts = new Map<number, string>();
 
@@ -93,7 +93,7 @@ export class FeedReaders {
     }
   }
 
-  /** Whose reader is not at the end yet; null when all of them are, and hold their replicas' states. */
+  /** Describes a reader that hasn't caught up. Returns null if all have caught up and match their replicas. */
   missing(): string | null {
     for (const reader of this.readers) {
       const { follower, group } = reader;
@@ -103,7 +103,7 @@ export class FeedReaders {
         continue;
       }
       this.read(reader);
-      // A suspect replica tells nothing, and one that ended neither.
+      // Suspect and stopped replicas serve no events.
       if (follower.last === 'unavailable') this.move(reader);
       if (follower.last !== 'end' || follower.isDue)
         return `a reader of shard ${group} is at ${JSON.stringify(follower.copy.position)}: ${follower.last}`;
@@ -140,7 +140,7 @@ export class FeedReaders {
     });
   }
 
-  /** The same replica in the same life. */
+  /** Whether the replica is the same one, in the same process. */
   private isThere({ node, desk, group }: ShardReader): boolean {
     if (node === null) return false;
     const isAlive = this.cluster.machines.some(({ life }) => life?.node === node);

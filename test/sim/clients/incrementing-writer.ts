@@ -1,4 +1,4 @@
-/** A closed loop of INCRs of one key over one connection, in simulated time: what it saw, and how long it waited. */
+/** Sends INCRs for one key over one connection in a closed loop, and records the replies and latencies. */
 import type { ByteStream } from '../../../src/ports/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies } from './resp-replies.js';
@@ -30,7 +30,7 @@ export class IncrementingWriter {
     this.stream.write(request);
   }
 
-  /** Whatever is on its way. */
+  /** Stops even if a request is in flight. */
   stop(): void {
     this.stream.destroy();
   }

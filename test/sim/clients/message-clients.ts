@@ -1,4 +1,4 @@
-/** Clients that are told something without asking: subscribers, and caches that hear which of their values are old. */
+/** Clients that receive push messages: subscribers, and caches that get invalidations. */
 import type { ByteStream } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
@@ -6,7 +6,7 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 
 const READ_EVERY_MS = 50;
 
-/** A connection that sends whenever it likes, and hands over what comes. */
+/** A connection that can send at any time, and passes on everything it receives. */
 class Conversation {
   isClosed = false;
   private readonly stream: ByteStream;
@@ -25,7 +25,7 @@ class Conversation {
   }
 }
 
-/** Keeps the values of some keys for as long as nobody says that they are old. */
+/** Caches the values of some keys until they are invalidated. */
 export class NearCache {
   readonly values = new Map<string, number>();
   private readonly asked: string[] = [];
@@ -66,7 +66,7 @@ export class NearCache {
   }
 }
 
-/** Hears a channel on which numbers are published. */
+/** Subscribes to a channel on which numbers are published. */
 export class NumberSubscriber {
   readonly heard: number[] = [];
 

@@ -1,6 +1,6 @@
 /**
- * RESP2, and the part of RESP3 that is needed here, as a client sees it: requests out, replies in, whatever way the bytes are cut. For the simulator's clients;
- * it trusts nothing: bytes that are no reply are an error, which fails the run.
+ * A client-side codec for RESP2 and the subset of RESP3 that the simulator needs. It accepts replies split at any byte.
+ * Malformed input throws, which fails the run.
  */
 export type RespReply =
   | { readonly kind: 'status'; readonly text: string }
@@ -14,7 +14,7 @@ export type RespReply =
 
 interface Parsed {
   readonly reply: RespReply;
-  /** Where the next one begins. */
+  /** The offset of the next reply. */
   readonly end: number;
 }
 
@@ -27,7 +27,7 @@ export function encodeRequest(parts: readonly string[]): Uint8Array {
 export class RespReplies {
   private rest: Buffer = Buffer.alloc(0);
 
-  /** Adds bytes; returns the replies that are whole now. */
+  /** Adds bytes, and returns the replies that are now complete. */
   push(bytes: Uint8Array): RespReply[] {
     this.rest = this.rest.length === 0 ? Buffer.from(bytes) : Buffer.concat([this.rest, bytes]);
     const replies: RespReply[] = [];
@@ -39,7 +39,7 @@ export class RespReplies {
     }
   }
 
-  /** The reply that begins there; null while it is not whole. */
+  /** Parses the reply at `start`. Returns null if it is incomplete. */
   private parse(start: number): Parsed | null {
     const lineEnd = this.rest.indexOf('\r\n', start);
     if (lineEnd < 0) return null;

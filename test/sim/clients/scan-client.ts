@@ -16,7 +16,7 @@ import type { Owner } from '../world/loop.js';
 
 const STAYING_COUNT = 30;
 const KEYS_MAX = 150;
-/** Longer than a node's own request time-out, so that its honest word comes first. */
+/** Longer than a node's request timeout, so that the node's error arrives first. */
 const REPLY_TIMEOUT_MS = 4_000;
 const PAUSE_MS_MAX = 80;
 const AFTER_FAILURE_MS = 120;
@@ -34,7 +34,7 @@ export class SimScanner {
   walksAcrossElections = 0;
   private stream: ByteStream | null = null;
   private replies = new RespReplies();
-  /** Grows with every connection: what an older stream still says is not heard. */
+  /** Incremented for each connection, so that data from older streams is ignored. */
   private generation = 0;
   private request: readonly string[] | null = null;
   private stopped = false;
@@ -56,7 +56,7 @@ export class SimScanner {
     this.connect();
   }
 
-  /** No new walk; the one under way goes on to its end. */
+  /** Finishes the current scan and starts no new one. */
   stop(): void {
     this.stopped = true;
   }
@@ -86,7 +86,7 @@ export class SimScanner {
     this.world.loop.schedule(this.owner, this.prng.between(20, 100), () => this.connect());
   }
 
-  /** Unless the connection is another by then. */
+  /** Skips `run` if the connection has been replaced by then. */
   private later(delayMs: number, run: () => void): void {
     const { generation } = this;
     this.world.loop.schedule(this.owner, delayMs, () => {
@@ -106,7 +106,7 @@ export class SimScanner {
     });
   }
 
-  /** What had no answer is asked again: both requests may be repeated. */
+  /** Resends an unanswered request. Both kinds are safe to repeat. */
   private nextRequest(): readonly string[] | null {
     if (this.request !== null) return this.request;
     const isGrowing = this.staying.length < KEYS_MAX && this.prng.chance(GROW_CHANCE);
@@ -146,7 +146,7 @@ export class SimScanner {
     if (cursor?.kind !== 'bulk' || keys?.kind !== 'array') return this.unexpected(request, reply);
     for (const key of keys.items) {
       const text = key.kind === 'bulk' ? key.text : null;
-      // A key whose SET is under way may be there already, too.
+      // A key whose SET is in flight may already exist.
       const isOurs = text !== null && /^k\d+$/.test(text) && Number(text.slice(1)) <= this.staying.length;
       const isOthers =
         text !== null && (ALL_KEYS.includes(text) || isTransactionKey(text) || isRuledKey(text));

@@ -1,15 +1,15 @@
 /**
- * Simulated clients that are the SDK: its engine over simulated clocks, timers, entropy and transport.
+ * Simulated clients that run the SDK's engine with simulated clocks, timers, entropy and transport.
  *
- * A client has a few lanes; each lane is a closed loop (ask, wait, think), and the lanes share the engine, so that
- * their operations share its streams. Now and then all lanes ask for one key in one turn. Some calls are cancelled, and
- * now and then the whole client is closed and another one takes its place.
+ * A client has a few lanes, and each lane is a closed loop (send, wait, think). The lanes share the engine and its
+ * streams. Occasionally all lanes use one key in the same turn, a call is canceled, or the whole client is closed and
+ * replaced.
  *
- * Checked as it happens, beside what the history is judged by at the end:
- * - a call settles once, by its deadline and a margin, and not at all once it was cancelled;
- * - versions of a key never go back: an answer tells at least the highest version that the client knew when it called;
- * - a version that a comparison expected is not given again;
- * - no failure that faults do not explain.
+ * In addition to the history check at the end, these rules are checked during the run:
+ * - A call settles once, by its deadline plus a margin, and never after it was canceled.
+ * - A key's version never decreases. A response has at least the highest version that the client had seen at call time.
+ * - A version that a comparison expected is never issued again.
+ * - Every failure is explained by a fault.
  */
 import { must, type Prng, type QuorateError } from '../../../src/base/index.js';
 import { Consistency } from '../../../src/codec/cache/index.js';
@@ -35,7 +35,7 @@ import {
 import type { Owner, SimLoop } from '../world/loop.js';
 import { NodeClock, NodeTimers, SeededEntropy } from '../world/ports.js';
 
-/** What a client needs of the SDK; a broken one can take its place (client-bugs.ts). */
+/** The part of the SDK that a client uses. client-bugs.ts substitutes broken implementations. */
 export interface SdkEngine {
   start(onReady: () => void): void;
   submit(operation: ClientOperation, timeoutMs: number): number;
@@ -58,22 +58,22 @@ export interface SdkWorld {
   readonly thinkMsMax: number;
 }
 
-/** What became of the calls of all clients. */
+/** Call outcomes across all clients. */
 export class SdkCounters {
   ok = 0;
   refused = 0;
   unknown = 0;
   cancelled = 0;
-  /** Comparisons that held. */
+  /** Comparisons that succeeded. */
   compared = 0;
   restarts = 0;
   /** By the code of the error. */
   readonly codes = new Map<string, number>();
 }
 
-/** Past its deadline a call may take this: a sweep of the engine, and a clock that is off by a thousandth. */
+/** How late a call may settle, allowing for one engine sweep and 0.1% clock drift. */
 const SETTLE_MARGIN_MS = 25;
-/** Most calls have time for a new leader; some have none. */
+/** Most timeouts are long enough for an election, but some aren't. */
 const TIMEOUTS_MS = [2_500, 2_500, 2_500, 1_200, 400, 60] as const;
 const AFTER_FAILURE_MS = 120;
 const CANCEL_CHANCE = 0.03;
@@ -91,7 +91,7 @@ const STRICT: ReadFreshness = { consistency: Consistency.linearizable, maxStalen
 
 interface Lane {
   client: number;
-  /** Cancels the timer of a lane that thinks; null while a call is under way. */
+  /** Cancels a thinking lane's timer. Null while a call is in flight. */
   stopThinking: (() => void) | null;
 }
 
@@ -147,7 +147,7 @@ export class SimSdkClient {
     this.maybeRestartLater();
   }
 
-  /** No new calls; those under way settle. */
+  /** Stops making calls. Calls in flight still settle. */
   stop(): void {
     this.stopped = true;
   }
@@ -160,7 +160,7 @@ export class SimSdkClient {
     this.wroteSince = false;
   }
 
-  /** Instead of drawn requests: reads these keys, with their versions, each until it succeeds. */
+  /** Stops random requests and reads these keys with their versions, retrying each until it succeeds. */
   readAll(keys: readonly string[]): void {
     this.script = [...keys].reverse();
     for (const lane of this.lanes) this.think(lane, this.prng.below(20));
@@ -188,7 +188,7 @@ export class SimSdkClient {
     );
   }
 
-  /** Closes the client with whatever is under way; a new one takes its place in the same turn. */
+  /** Closes the client with calls in flight, and replaces it in the same turn. */
   private maybeRestartLater(): void {
     this.world.loop.schedule(this.owner, this.prng.below(2 * RESTART_EVERY_MS), () => {
       if (this.stopped) return;
@@ -253,7 +253,7 @@ export class SimSdkClient {
       expected: null,
       ttlMs: request.ttlMs,
       callNs: nowNs(loop),
-      // Behind those of the RESP connections.
+      // Numbered after the RESP connections.
       connection: 1_000_000 + 1_000 * this.number + this.lives,
       position: this.position++,
       order: isForAnyReplica ? 'none' : 'writes',
@@ -319,7 +319,7 @@ export class SimSdkClient {
     this.think(call.lane, AFTER_FAILURE_MS);
   }
 
-  /** A scripted read that did not succeed is asked again. */
+  /** A failed scripted read is retried. */
   private keyToReadAgain({ request }: Call): string[] {
     return request.op === 'get' ? [request.key] : [];
   }
@@ -353,7 +353,7 @@ export class SimSdkClient {
     throw new SdkViolation(`${asked} ${what} (at ${this.world.loop.now().toFixed(3)} ms)`);
   }
 
-  /** Bursts and pauses: many operations meet, and yet a run is long enough for faults. */
+  /** Alternates bursts and pauses, so that operations overlap but the run still lasts long enough for faults. */
   private thinkMs(): number {
     return this.prng.chance(0.4) ? this.prng.below(5) : this.prng.below(this.world.thinkMsMax);
   }

@@ -1,4 +1,4 @@
-/** A closed loop of increments of one key through the SDK's engine, in simulated time: what it saw, and how long it waited. */
+/** Increments one key through the SDK's engine in a closed loop, and records the results and latencies. */
 import { Prng } from '../../../src/base/index.js';
 import { RequestDispatcher, type ClientOperation } from '../../../src/client/index.js';
 import {

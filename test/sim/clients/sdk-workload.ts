@@ -1,9 +1,9 @@
 /**
- * What simulated clients ask through the SDK: the same keys as workload.ts, and every operation of the client. Also what
- * an answer or a failure means for the history, by the SDK's promise: a write that failed with anything but
- * OUTCOME_UNKNOWN certainly never took effect.
+ * The requests that simulated clients send through the SDK: every client operation, on the same keys as workload.ts.
+ * Also maps results to history outcomes, using the SDK's guarantee that a write that fails with any code but
+ * OUTCOME_UNKNOWN never took effect.
  *
- * Registers are compared and set by the version that was read; only expiring keys are touched and persisted.
+ * Compare-and-set on registers uses the version that was read. Only expiring keys are touched and persisted.
  */
 import {
   decodeUtf8,
@@ -23,27 +23,27 @@ import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/hist
 import { uniqueValue } from '../checks/checkers.js';
 import { COUNTERS, EXPIRING, HOT, PADDING_BYTES_MAX, REGISTERS } from './workload.js';
 
-/** One operation: as the history knows it, and as the SDK takes it. */
+/** One operation, in both its history form and its SDK form. */
 export interface SdkRequest {
   readonly op: HistoryOp;
   readonly key: string;
   readonly value: string | number | null;
   readonly ttlMs: number;
-  /** Of `cas` and `cad`. */
+  /** For `cas` and `cad`. */
   readonly expectedVersion?: number;
   /** A get that asks for the version. */
   readonly withMeta?: boolean;
-  /** Of a get; linearizable when left out. */
+  /** For a get. Defaults to linearizable. */
   readonly freshness?: ReadFreshness;
 }
 
-/** How fresh a read must be; `maxStalenessMs` with `stale` alone. */
+/** How fresh a read must be. `maxStalenessMs` applies only to `stale`. */
 export interface ReadFreshness {
   readonly consistency: Consistency;
   readonly maxStalenessMs: number;
 }
 
-/** Half of the reads say nothing. The smallest bound is one that is rarely kept without asking. */
+/** Half of the reads use the default. The smallest bound can rarely be met without contacting the leader. */
 const STALENESS_MS = [60, 400, 3_000] as const;
 
 export function drawFreshness(prng: Prng): ReadFreshness {
@@ -64,7 +64,7 @@ export function drawFreshness(prng: Prng): ReadFreshness {
 
 export interface SdkOutput {
   readonly output: HistoryValue;
-  /** Where the answer tells it. */
+  /** Set if the response includes it. */
   readonly version: number | undefined;
 }
 
@@ -81,17 +81,17 @@ export class SdkWorkload {
     return draw < 78 ? this.counter() : this.expiring(client);
   }
 
-  /** Another operation on the same key: pipelined behind one that is under way. */
+  /** Another operation on the same key, pipelined after one in flight. */
   onSameKey(key: string, client: number): SdkRequest {
     return key.startsWith('r') ? this.onRegister(key, client) : this.next(client);
   }
 
-  /** A write that always changes something: what the end of a run demands of every client. */
+  /** A write that always changes something. Every client must complete one at the end of a run. */
   certainWrite(client: number): SdkRequest {
     return { op: 'put', key: this.prng.pick(REGISTERS), value: this.value(client), ttlMs: 0 };
   }
 
-  /** What an answer told; later comparisons use it. */
+  /** Records a returned version for later comparisons. */
   noteVersion(key: string, version: number): void {
     this.versions.set(key, version);
   }
@@ -209,10 +209,10 @@ export function readAnswer(request: SdkRequest, answer: OperationAnswer): SdkOut
   }
 }
 
-/** null: no failure that this request can have; the run fails. A read that failed says nothing, whatever it was. */
+/** Returns null for a failure that this request must never have, which fails the run. A failed read reveals nothing. */
 export function statusOfFailure(request: SdkRequest, error: QuorateError): HistoryStatus | null {
   if (error.code === 'OUTCOME_UNKNOWN') {
-    // A write whose outcome is unknown because of a bug of the server is none of those that faults explain.
+    // Faults don't explain an unknown outcome that was caused by a server bug.
     return request.op === 'get' || error.details['reason'] === 'INTERNAL' ? null : 'unknown';
   }
   return error.retry === 'never' ? null : 'fail';

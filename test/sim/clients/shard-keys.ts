@@ -1,4 +1,4 @@
-/** Keys of one shard, written first and looked for later, at every node: so a test sees that a shard is whole wherever it moved. */
+/** Writes keys to one shard and later reads them at every node, to check that the shard is intact after a move. */
 import { expect } from 'vitest';
 import { slotOfKey } from '../../../src/base/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
@@ -6,7 +6,7 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 
 const ANSWERS_MS_MAX = 20_000;
 
-/** The first so many keys `k0`, `k1`… that belong to the shard. */
+/** The first `count` keys `k0`, `k1`… that belong to the shard. */
 export function keysOf(group: number, shards: number, count: number): string[] {
   const keys: string[] = [];
   for (let i = 0; keys.length < count; i++) {
@@ -34,7 +34,7 @@ export class ShardKeys {
     expect(new Set(replies.map((reply) => reply.kind))).toEqual(new Set(['status']));
   }
 
-  /** All are there, whichever node is asked. */
+  /** Checks that every node returns all keys. */
   check(): void {
     const requests = [...this.values.keys()].map((key) => ['GET', key]);
     for (const address of this.addresses) {

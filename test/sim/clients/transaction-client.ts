@@ -17,10 +17,10 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 const PAIR = ['{transactions}a', '{transactions}b'] as const;
 const REGISTER = '{transactions}register';
 const COUNTER = '{transactions}counter';
-/** Longer than a node's own request time-out, so that its honest word comes first. */
+/** Longer than a node's request timeout, so that the node's error arrives first. */
 const REPLY_TIMEOUT_MS = 4_000;
 const AFTER_FAILURE_MS = 120;
-/** Nothing was applied after these; `ERR` is what a cluster answers that is too old for transactions. */
+/** Errors that guarantee that nothing was applied. `ERR` comes from a cluster version without transactions. */
 const DEFINITE =
   /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|ERR '[a-z]+' is not available until) ?/;
 
@@ -36,7 +36,7 @@ export class TransactionViolation extends Error {
 /** Increments of one counter by all clients. */
 export class Increments {
   acknowledged = 0;
-  /** All that were asked for, less those that were certainly not applied. */
+  /** All increments that were sent, minus those that definitely weren't applied. */
   possible = 0;
 }
 
@@ -54,7 +54,7 @@ export class SimTransactionClient {
   readonly owner: Owner;
   private stream: ByteStream | null = null;
   private parser = new RespReplies();
-  /** Grows with every connection: what an older stream still says is not heard. */
+  /** Incremented for each connection, so that data from older streams is ignored. */
   private generation = 0;
   private step: Step = 'read';
   /** Replies that the present step still waits for, and those that it has. */
@@ -106,7 +106,7 @@ export class SimTransactionClient {
     this.later(0, () => this.next());
   }
 
-  /** What was under way is of unknown outcome: it stays among the possible increments. */
+  /** Transactions in flight have an unknown outcome, so they still count as possible increments. */
   private reconnect(): void {
     this.generation++;
     this.stream = null;
@@ -115,7 +115,7 @@ export class SimTransactionClient {
     this.world.loop.schedule(this.owner, this.prng.between(20, 100), () => this.connect());
   }
 
-  /** Unless the connection is another by then. */
+  /** Skips `run` if the connection has been replaced by then. */
   private later(delayMs: number, run: () => void): void {
     const { generation } = this;
     this.world.loop.schedule(this.owner, delayMs, () => {
@@ -171,14 +171,14 @@ export class SimTransactionClient {
     this.later(isDone ? this.prng.below(this.world.thinkMsMax) : AFTER_FAILURE_MS, () => this.next());
   }
 
-  /** The cluster is of a version that has no transactions, and may stay so. */
+  /** The cluster version has no transactions, and might never be upgraded. */
   private get isNotServed(): boolean {
     return this.replies.some(
       (reply) => reply.kind === 'error' && reply.text.includes(' is not available until '),
     );
   }
 
-  /** Takes the reply to GET behind WATCH. Returns false when one of them failed. */
+  /** Handles the reply to the GET after WATCH. Returns false if either command failed. */
   private takeWatched(): boolean {
     const failed = this.replies.find((reply) => reply.kind === 'error');
     if (failed !== undefined) return this.expectDefinite(failed);

@@ -1,8 +1,8 @@
 /**
- * What simulated clients ask: which keys, which operations, and what a reply means for the history.
+ * The keys and operations that simulated clients use, and how replies map to history outcomes.
  *
- * Few keys, one of them hot, so that operations meet. Three ranges that never mix: `r*` registers, `n*` counters,
- * `x*` values that expire. Every value written is unique, so that a read tells which write it saw.
+ * There are few keys, and one is hot, so that operations conflict. The keys form three separate ranges: `r*` registers,
+ * `n*` counters and `x*` expiring values. Every written value is unique, so a read identifies the write that it saw.
  */
 import { slotOfKey, type Prng } from '../../../src/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/history/history-record.js';
@@ -31,7 +31,7 @@ export const COUNTERS = ['n0', 'n1', 'n2'] as const;
 export const EXPIRING = ['x0', 'x1', 'x2', 'x3', 'x4', 'x5'] as const;
 export const ALL_KEYS: readonly string[] = [...REGISTERS, ...COUNTERS, ...EXPIRING];
 export const HOT = REGISTERS[0];
-/** One key in each of so many equal parts of the slots: with no more shards than that, every shard has one. */
+/** One key in each of 16 equal slot ranges, so that every shard has one if there are at most 16 shards. */
 export const PROBES: readonly string[] = slotRanges(16).map(({ firstSlot, lastSlot }) => {
   for (let i = 0; ; i++) {
     const slot = slotOfKey(Buffer.from(`p${i}`));
@@ -45,11 +45,11 @@ export const PADDING_BYTES_MAX = 1500;
 /** Requests that are made by a script. */
 const SCRIPT_CHANCE = 0.15;
 
-/** Requests for another database than 0, which has the same keys. */
+/** The share of requests for a database other than 0, with the same key names. */
 const OTHER_DATABASE_CHANCE = 0.2;
 const OTHER_DATABASES = [1, 15] as const;
 
-/** The history's name for a key: a key of another database is another one. */
+/** The history's name for a key. The same key in another database gets a different name. */
 export function nameOf(database: number, key: string): string {
   return database === 0 ? key : `${key}@${database}`;
 }
@@ -59,7 +59,7 @@ export class Workload {
 
   constructor(
     private readonly prng: Prng,
-    /** The clock of whoever asks; times of day are told by it. */
+    /** The client's clock, which is used for absolute times. */
     private readonly wallMs: () => number,
   ) {}
 
@@ -78,7 +78,7 @@ export class Workload {
     return draw < 78 ? this.counter() : this.expiring(client);
   }
 
-  /** A write that always changes something: what the end of a run demands of every client. */
+  /** A write that always changes something. Every client must complete one at the end of a run. */
   certainWrite(client: number): Request {
     return put(this.prng.pick(REGISTERS), this.value(client), 0, false);
   }
@@ -144,7 +144,7 @@ const DEFINITE = ['TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'OOM', 'MISCONF', 'MOVED
 /** The cluster version doesn't have scripts yet. */
 const NOT_UPGRADED = 'until the cluster upgrade is finished';
 
-/** null: no reply that this request can have; the run fails. */
+/** Returns null for a reply that this request must never get, which fails the run. */
 export function interpretReply(request: Request, reply: RespReply): Outcome | null {
   if (reply.kind === 'error') {
     const prefix = reply.text.split(' ', 1)[0] as string;

@@ -1,9 +1,10 @@
 /**
- * Nodes that come back at other addresses: one, most or all of them, at new ones or at each other's. They are down together, so
- * that no address is taken twice; clients find a machine by its name, and Redis' port stays.
+ * Restarts one, most or all nodes at new addresses or at each other's. The nodes are down at the same time, so that no
+ * address is used twice. Clients find a machine by name, and the Redis port doesn't change.
  *
- * Nothing is asked that can't be done. The first time the nodes that stayed, each other's old addresses, or one seed for each are
- * enough. From the second time on a node may not have heard of the first change, so whoever moves is told where all others are.
+ * Recovery is always possible. After the first change, the nodes that stayed, the old addresses or one seed per node
+ * are enough. After later changes a node may have missed an earlier one, so each node that moves is given all other
+ * addresses.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
@@ -17,9 +18,9 @@ export class AddressFaults {
 
   constructor(private readonly world: Pick<FaultWorld, 'cluster' | 'swarm'>) {}
 
-  /** Which machines come back elsewhere. */
+  /** Chooses the machines that restart at different addresses. */
   choose(prng: Prng): Machine[] {
-    // Until all have found each other again, the one that stayed may be the only lead that some have.
+    // Until all nodes have reconnected, the node that stayed may be the only contact that some of them have.
     if (this.changes > 0 && !this.world.cluster.ready) return [];
     const machines = prng.shuffle([...this.world.cluster.machines]);
     return machines.slice(0, prng.pick([1, Math.max(1, machines.length - 1), machines.length]));

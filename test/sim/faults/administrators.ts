@@ -1,7 +1,7 @@
 /**
- * People at work on the cluster while everything else goes wrong: they drain nodes and change their minds, move shards by
- * hand, pause, resume and abort plans, ask for even nodes. Many a wish is refused, as things stand: that is an answer.
- * At the end they leave the cluster as one that may come to rest: no node drains, no plan is paused.
+ * Simulated operators who work on the cluster during faults. They drain and undrain nodes, move shards manually, pause,
+ * resume and abort plans, and request rebalancing. Many requests are rejected, which is expected. At the end they leave
+ * no node draining and no plan paused, so that the cluster can settle.
  */
 import type { NodeId, Prng } from '../../../src/base/index.js';
 import type { AdminRequest, ManageRequest } from '../../../src/ports/index.js';
@@ -10,7 +10,7 @@ import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
 
 const AGAIN_MS = 300;
-/** Plans are numbered from 1: one of the first is what is under way, or was lately. */
+/** Plans are numbered from 1, so a low number is likely to be a current or recent plan. */
 const PLANS = 12;
 
 type Wish = Omit<ManageRequest, 'dryRun' | 'forwarded'>;
@@ -42,14 +42,14 @@ export class Administrators {
     this.ask(machine, wish, () => undefined);
   }
 
-  /** Asks any node, whatever comes of it. */
+  /** Sends the request to a random node, and ignores the outcome. */
   request(prng: Prng, wish: AdminRequest): void {
     const machine = this.anyone(prng);
     if (wish.action === 'pause') this.paused.add(wish.plan);
     if (machine !== null) this.ask(machine, wish, () => undefined);
   }
 
-  /** Of a replica that there is to a node that has none, as things are just now; null when there is no such. */
+  /** A move of an existing replica to a node that has none. Returns null if there is no such move. */
   private move(prng: Prng, nodes: readonly NodeId[]): Wish | null {
     const { cluster } = this.world;
     const group = prng.pick(cluster.shardIds);
@@ -62,7 +62,7 @@ export class Administrators {
     return { action: 'migrate', group, from: prng.pick(holders), to: prng.pick(others) } as Wish;
   }
 
-  /** A node is to go for good; `refused` when it isn't to be, or nobody knows. */
+  /** Removes a node permanently. Calls `refused` if the request is rejected or its outcome is unknown. */
   remove(prng: Prng, node: NodeId, refused: () => void): void {
     const machine = this.anyone(prng);
     if (machine === null) refused();
@@ -72,7 +72,7 @@ export class Administrators {
       );
   }
 
-  /** Until each node that was drained is let in again, and each plan that was paused goes on. */
+  /** Retries until every drained node is back in service and every paused plan has resumed. */
   rest(): void {
     for (const node of this.drained) this.insist({ action: 'undrain', node } as Wish);
     for (const plan of this.paused) this.insist({ action: 'resume', plan } as Wish);
@@ -87,7 +87,7 @@ export class Administrators {
     if (machine === undefined) again();
     else
       this.ask(machine, wish, (code) => {
-        // A plan that is over, or never was, is refused for good.
+        // Requests for a finished or unknown plan are always rejected.
         if (code !== null && code !== 'REFUSED' && code !== 'INVALID_ARGUMENT') again();
       });
   }

@@ -1,9 +1,10 @@
 /**
- * What disks do: slow ones, failing ones and full ones, on any machine at any time; and damage to what they had said
- * was safe, on the run's one weak machine alone, since a majority of a group has to be left that lost nothing.
+ * Disk faults. Any machine's disk can be slow, failing or full at any time. Synced data is corrupted only on the run's
+ * one weak machine, because a majority of each group must lose nothing.
  *
- * A write or fsync that fails must end the node, with nothing of it acknowledged; it comes back. Damage must be
- * noticed: a replica that may have lost what it acknowledged falls silent for good, or its node ends.
+ * A failed write or fsync must stop the node without acknowledging the write, and the node then restarts. Corruption
+ * must be detected: a replica that may have lost acknowledged entries stops participating permanently, or its node
+ * exits.
  */
 import { assert, type Prng } from '../../../src/base/index.js';
 import type { FaultKind } from './fault-plan.js';
@@ -12,7 +13,7 @@ import { LogDamage } from './log-damage.js';
 import type { Machine } from '../world/cluster.js';
 
 const DATA = '/data';
-/** A node's own records can't be rebuilt from peers: most flips shall hit a group's. */
+/** A node's own records can't be rebuilt from peers, so most flips target a group's records. */
 const NODE_RECORD_CHANCE = 0.05;
 
 export class DiskFaults {
@@ -58,7 +59,7 @@ export class DiskFaults {
     }
   }
 
-  /** Little room, then none; later there is room again. */
+  /** The disk is nearly full, then full, and later has free space again. */
   private fill(machine: Machine, prng: Prng): void {
     machine.disk.roomBytes = prng.between(0, 60_000);
     machine.fullCount++;
@@ -94,7 +95,7 @@ export class DiskFaults {
         flipLog(log, prng);
         return;
       case 'lose_log':
-        // From one of its first batches on, which in a first life say who the node is, for some or up to its end.
+        // Loses some or all batches, starting with one of the first, which hold the node's identity in its first run.
         restart();
         return log.loseBatches(prng.between(1, 6), prng.chance(0.5) ? Infinity : prng.between(1, 20));
       case 'lose_folder':

@@ -1,19 +1,19 @@
 /**
- * How far from its time a key may go, by what a run did to the clocks.
+ * How early or late a key may expire, given a run's clock faults.
  *
- * With at least three clocks in sight a leader heeds the majority. With fewer it may believe its own (docs/internals/spec.md, T5):
- * where clocks jump while nodes are down, a group's time may get ahead of true time, or start behind it, by a jump. It
- * never goes back, and while nobody leads, a time that is ahead stands still; so a key that was written when it was
- * ahead stays until true time has caught up, at the latest. Hence nothing comes earlier or later than jumps forward
- * and back are apart. That a majority's word is heeded is a test of its own (E106).
+ * A leader that sees at least three clocks follows the majority. With fewer, it may trust its own clock
+ * (docs/internals/spec.md, T5). If clocks jump while nodes are down, a group's time can therefore run ahead of true
+ * time, or start behind it, by one jump. A group's time never goes back, and it stalls while it is ahead and there is
+ * no leader. A key written during that period lasts at most until true time catches up. The error is thus bounded by
+ * the distance between the forward and backward jumps. A separate test checks that leaders follow the majority (E106).
  */
 import type { ExpiryBounds } from '../../../chaos/history/check-key-model.js';
 import type { FaultKind } from './fault-plan.js';
 import { CLOCK_OFFSET_MS_MAX } from './fault-world.js';
 
-/** Slack of expiry: two clocks off in opposite directions, and some for rates and for the way of a command. */
+/** Expiry tolerance: two clocks off in opposite directions, plus a margin for drift and command latency. */
 const USUAL = { earlyMs: 2 * CLOCK_OFFSET_MS_MAX + 150, lateMs: 2 * CLOCK_OFFSET_MS_MAX + 5_000 };
-/** With these faults alone every node goes on hearing every clock. */
+/** With only these faults, every node still sees every clock. */
 const CLOCKS_IN_SIGHT: ReadonlySet<FaultKind> = new Set([
   'clock',
   'clock_jump',
@@ -23,7 +23,7 @@ const CLOCKS_IN_SIGHT: ReadonlySet<FaultKind> = new Set([
   'clocks_step',
 ]);
 
-/** As long as the faults of a run last: while nobody leads, a time that all clocks put ahead stands still. */
+/** The duration of a run's faults. A time that all clocks pushed ahead stalls while there is no leader. */
 const OUTAGES_MS_MAX = 40_000;
 
 /** The furthest that any clock was off by a jump, each way; both 0 or more. */
@@ -38,7 +38,7 @@ export interface ClockStep {
   readonly untilMs: number;
 }
 
-/** What lived while all clocks stepped may have gone at any moment: there was nobody who knew better. */
+/** A key that existed while all clocks stepped may expire at any time, because no clock was correct. */
 export function expiryBounds(
   kinds: readonly FaultKind[],
   { aheadMs, behindMs }: Jumps,

@@ -1,11 +1,11 @@
 /**
- * The faults of a run as a list, made before the run begins: each with its number, its time, its kind and a generator
- * of its own. So a subset of the list plays the same faults at the same times, which is what shrinking needs, and
- * `--faults 3,17` plays a failure again with nothing but what it takes.
+ * The list of a run's faults, generated before the run starts. Each has a number, a time, a kind and its own random
+ * generator, so any subset replays the same faults at the same times. Shrinking relies on this, and `--faults 3,17`
+ * reproduces a failure with only the faults that it needs.
  */
 import type { Prng } from '../../../src/base/index.js';
 
-/** What a disk loses or spoils after it said that it was safe: only for a minority of a group's replicas. */
+/** Faults that lose or corrupt synced data. They may affect only a minority of a group's replicas. */
 export const DAMAGE_KINDS = [
   'flip_record',
   'flip_log',
@@ -16,13 +16,13 @@ export const DAMAGE_KINDS = [
   'lose_folder',
 ] as const;
 
-/** Those that take a node more than replicas, and all the time that there is. */
+/** Faults that need more nodes than replicas, and take a long time. */
 export const SLOW_KINDS = ['remove_node'] as const;
 
-/** Every wall clock, by hours, and back: no majority knows better. */
+/** Steps every wall clock by hours and back, so no majority has the correct time. */
 export const SHARED_CLOCK_KINDS = ['clocks_step'] as const;
 
-/** Drawn last, so that what a seed stood for before it was there stays. */
+/** Drawn last, so that older seeds keep their meaning. */
 export const LATE_KINDS = ['change_addresses'] as const;
 
 /** They change which shard owns a key. */
@@ -63,12 +63,12 @@ export const FAULT_KINDS = [
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
 export interface PlannedFault {
-  /** Its place in the whole list, from 1; it keeps it when others are left out. */
+  /** The position in the full list, from 1. It doesn't change when other faults are omitted. */
   readonly number: number;
-  /** After the clients began to work. */
+  /** Relative to the start of the client workload. */
   readonly atMs: number;
   readonly kind: FaultKind;
-  /** This fault's own numbers. */
+  /** This fault's own random generator. */
   readonly prng: Prng;
 }
 

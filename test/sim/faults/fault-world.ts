@@ -1,4 +1,4 @@
-/** What faults have of a simulated run, and how far clocks may be off. */
+/** The parts of a simulated run that faults can access, and the maximum clock offset. */
 import type { SafetyCheckers } from '../checks/checkers.js';
 import type { Marks } from '../checks/marks.js';
 import type { Swarm } from '../random-runs/swarm.js';
@@ -17,5 +17,5 @@ export interface FaultWorld {
   readonly clients: readonly Owner[];
 }
 
-/** A wall clock is off by at most this: the bounds on expiry that the history check grants follow from it. */
+/** The maximum wall clock offset. The history check derives its expiry bounds from it. */
 export const CLOCK_OFFSET_MS_MAX = 200;

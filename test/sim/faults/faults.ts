@@ -1,10 +1,10 @@
 /**
- * Plays a plan of faults (fault-plan.ts) on a cluster. Every fault ends by itself, and may overlap with others;
- * `stop` ends them all and repairs everything: links, disks, clocks, and every machine runs again.
+ * Runs a fault plan (fault-plan.ts) against a cluster. Every fault ends on its own and may overlap with others. `stop`
+ * ends all faults, repairs links, disks and clocks, and restarts every machine.
  *
- * To add a fault: name it in fault-plan.ts, write its action here (it draws from its own generator alone, and undoes
- * itself or is undone by `repair`), and say in docs/internals/testing.md what it is good for. What disks do wrong is in
- * disk-faults.ts; faults that wait for a moment that matters are in strikes.ts.
+ * To add a fault, name it in fault-plan.ts, write its action here, and describe its purpose in
+ * docs/internals/testing.md. The action must use only its own generator, and either undo itself or be undone by
+ * `repair`. Disk faults are in disk-faults.ts, and precisely timed faults are in strikes.ts.
  */
 import type { Prng } from '../../../src/base/index.js';
 import { Administrators } from './administrators.js';
@@ -24,9 +24,9 @@ import type { SimNetworkOptions } from '../world/network.js';
 const JUMPS_MS = [1_500, 60_000, 3_600_000, 315_360_000_000] as const;
 /** What all clocks step by. */
 const STEPS_MS = [-86_400_000, -3_600_000, 3_600_000, 86_400_000] as const;
-/** This share of a client's streams does not outlive its being cut off. */
+/** The fraction of a client's streams that break when it is partitioned. */
 const STREAM_BREAKS = 0.3;
-/** How long a rolling restart waits for a node to be ready before it goes on to the next. */
+/** How long a rolling restart waits for a node to be ready before it moves to the next. */
 const READY_MS_MAX = 3_000;
 
 export class Faults {
@@ -34,14 +34,14 @@ export class Faults {
   clientCuts = 0;
   /** The furthest that a `clock_jump` put a clock off, each way. */
   readonly jumps = { aheadMs: 0, behindMs: 0 };
-  /** From when to when all clocks were off together, in simulated milliseconds. */
+  /** The periods in which all clocks were off, in simulated milliseconds. */
   readonly clockSteps: ClockStep[] = [];
-  /** What was played. */
+  /** The faults that were injected. */
   readonly played: PlannedFault[] = [];
   private stopped = false;
-  /** Puts all clocks right again; null while they are. */
+  /** Corrects all clocks. Null while they are correct. */
   private endStep: (() => void) | null = null;
-  /** Its node is being removed meanwhile. */
+  /** The machine that is kept down while its node is removed. */
   private absent: Machine | null = null;
   private readonly strikes: Strikes;
   private readonly disks: DiskFaults;
@@ -50,9 +50,9 @@ export class Faults {
   private readonly handOvers: HandOverFaults;
   /** The network as it was before any fault. */
   private readonly quality: SimNetworkOptions;
-  /** Machines that are down on purpose, by how many faults. */
+  /** Machines that are deliberately down, with the number of faults that keep each down. */
   private readonly downs = new Map<Machine, number>();
-  /** Directed cuts as 'from>to', by how many faults. */
+  /** One-way cuts as 'from>to', with the number of faults that cause each. */
   private readonly cuts = new Map<string, number>();
 
   constructor(
@@ -100,7 +100,7 @@ export class Faults {
       case 'crash':
         return this.crash(this.anyUp(prng), prng, prng.between(20, 800));
       case 'long_crash':
-        // Long enough that the others drop the log that the sleeper lacks: it comes back by snapshot.
+        // Long enough for the other nodes to truncate the entries that this node lacks, so that it needs a snapshot.
         return this.crash(this.anyUp(prng), prng, prng.between(2_000, 5_000));
       case 'crash_all':
         return this.crash(this.up(), prng, prng.between(20, 600), 'power');
@@ -167,7 +167,7 @@ export class Faults {
     });
   }
 
-  /** Without fsync the others must lose nothing, so that all that was acknowledged is there. */
+  /** Without fsync, the other machines must lose nothing, so that all acknowledged writes survive. */
   private mayLosePower(machine: Machine): boolean {
     return mayLosePower(this.world.swarm, machine);
   }
@@ -180,9 +180,9 @@ export class Faults {
   }
 
   /**
-   * It comes back some time after the others have gone on without it, or once they won't. One at a time. Where the faults end
-   * before that, it stays away until `endAbsence`: moving its replicas takes seconds. Where a disk is weak it is that one's
-   * node: with another one away, a group could lack two of three replicas.
+   * Removes a node while it is down, one node at a time. The node returns some time after the removal finishes or
+   * fails. If the faults end first, it stays down until `endAbsence`, because moving its replicas takes seconds. If
+   * there is a weak disk, its node is chosen, because otherwise a group could lose two of three replicas.
    */
   private removeAbsent(prng: Prng): void {
     const { cluster, checkers, swarm } = this.world;
@@ -208,7 +208,7 @@ export class Faults {
     look();
   }
 
-  /** After `stop`, once the cluster has done with whoever was to be removed. */
+  /** Call after `stop`, once the cluster has finished any node removal. */
   endAbsence(): void {
     if (this.absent !== null) this.world.cluster.start(this.absent);
     this.absent = null;
@@ -223,7 +223,7 @@ export class Faults {
     this.later(downMs, () => this.release(machine));
   }
 
-  /** One machine after the other, each once the one before is ready again, or has had its time. */
+  /** Restarts the machines in order, each once the previous one is ready or has timed out. */
   private rollingRestart(machines: readonly Machine[], downMs: number): void {
     const [machine, ...rest] = machines;
     if (machine === undefined) return;
@@ -237,7 +237,7 @@ export class Faults {
     this.later(downMs + 50, () => goOn(loop.now() + READY_MS_MAX));
   }
 
-  /** The process stands still, as by SIGSTOP, and goes on with everything that came meanwhile. */
+  /** Pauses the process as SIGSTOP would. On resuming, it handles everything that arrived in the meantime. */
   private pause(machine: Machine | undefined, durationMs: number): void {
     if (machine === undefined) return;
     const { cluster } = this.world;
@@ -260,14 +260,14 @@ export class Faults {
 
   // ---- network --------------------------------------------------------------------------------------------------
 
-  /** Two sides that don't hear each other. */
+  /** Splits the cluster into two sides that can't reach each other. */
   private partition(prng: Prng): void {
     const machines = prng.shuffle([...this.world.cluster.machines]);
     const side = machines.slice(0, prng.between(1, machines.length - 1));
     this.separate(side, prng.between(100, 1_800));
   }
 
-  /** The leader of a group is cut off, with the clients that talk to it: who reads there must not get old values. */
+  /** Isolates a group's leader together with its clients, which must not read stale values. */
   private isolateLeader(prng: Prng): void {
     const { cluster } = this.world;
     const leaders = cluster.leaders(prng.pick(cluster.shardIds));
@@ -282,7 +282,7 @@ export class Faults {
     this.cut(pairs, durationMs);
   }
 
-  /** Some machines are heard and hear nothing, or the reverse. */
+  /** Some machines can send but not receive, or the reverse. */
   private oneWay(prng: Prng): void {
     const { cluster } = this.world;
     const machine = prng.pick(cluster.machines);
@@ -313,7 +313,7 @@ export class Faults {
     });
   }
 
-  /** Nobody is told: the client has to find out by itself, and its calls still end by their deadlines. */
+  /** The cut is silent. The client must detect it, and its calls must still settle by their deadlines. */
   private cutClient(prng: Prng): void {
     const { network, clients } = this.world;
     if (clients.length === 0) return;
@@ -344,7 +344,7 @@ export class Faults {
     prng.pick(this.world.cluster.machines).clock.wallOffsetMs = smallOffset(prng);
   }
 
-  /** One wall clock at a time is far off, for a while: a majority knows better. */
+  /** One wall clock at a time is far off for a while, so the majority is still correct. */
   private jumpClock(prng: Prng): void {
     const { machines } = this.world.cluster;
     if (machines.some((m) => Math.abs(m.clock.wallOffsetMs) > CLOCK_OFFSET_MS_MAX)) return;
@@ -359,7 +359,7 @@ export class Faults {
     });
   }
 
-  /** The time service that all nodes ask is wrong for a while. */
+  /** The time service that all nodes use is wrong for a while. */
   private stepClocks(prng: Prng): void {
     const { loop, cluster } = this.world;
     if (cluster.machines.some(({ clock }) => Math.abs(clock.wallOffsetMs) > CLOCK_OFFSET_MS_MAX)) return;
@@ -375,7 +375,7 @@ export class Faults {
     this.later(prng.between(100, 5_000), () => this.endStep?.());
   }
 
-  /** A monotonic clock that is off by up to a twentieth, as that of a machine under a busy hypervisor. */
+  /** A monotonic clock drifts by up to 5%, as it can under a busy hypervisor. */
   private driftClock(prng: Prng): void {
     const { clock } = prng.pick(this.world.cluster.machines);
     clock.setRate(0.95 + prng.unit() * 0.1);
@@ -408,7 +408,7 @@ export class Faults {
     if (this.stopped || (this.downs.get(machine) ?? 0) === 0) this.world.cluster.start(machine);
   }
 
-  /** Ends with the schedule: `repair` does what would have followed. */
+  /** Skipped once the schedule ends, when `repair` does the remaining work. */
   private later(delayMs: number, run: () => void): void {
     this.world.loop.schedule(WORLD, delayMs, () => {
       if (!this.stopped) run();

@@ -13,7 +13,7 @@ import type { FaultWorld } from './fault-world.js';
 import { LateCommands } from './late-commands.js';
 
 const SHARDS_MAX = 6;
-/** Of the clients' keys. */
+/** Prefixes of the clients' keys. */
 const PLACED = [
   ...['r', 'r0', 'n', 'x', 'k', 'f'].map((prefix) => ({ prefix })),
   ...[1, 6, 8, 15].map((database) => ({ database, prefix: '' })),
@@ -22,7 +22,7 @@ const BLOWS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause
 /** Strikes that wait for their step at the same time. */
 const ARMED_MAX = 3;
 
-/** What `Faults` does to machines. Each ends by itself. */
+/** The faults that `Faults` can inject into machines. Each ends on its own. */
 export interface Blows {
   crash(machines: readonly Machine[], prng: Prng, downMs: number): void;
   isolate(machines: readonly Machine[], durationMs: number): void;
@@ -97,7 +97,7 @@ export class HandOverFaults {
     this.armed = this.armed.filter((each) => each !== strike);
     this.world.marks.hit(`struck_${step}`);
     const { prng } = strike;
-    // A little later, the messages that the step causes are on their way.
+    // A little later, the step's messages are in flight.
     if (prng.chance(0.5)) this.hit(prng);
     else this.blows.later(prng.unit() * 5, () => this.hit(prng));
   }

@@ -11,9 +11,9 @@ import { WORLD } from '../world/loop.js';
 import type { FaultWorld } from './fault-world.js';
 
 const OPS: readonly unknown[] = [Op.setOwnership, Op.seal, Op.receive];
-/** Of each shard. */
+/** Commands kept per shard. */
 const KEPT = 6;
-/** That a new command, or a new step, is followed by late commands. */
+/** The chance that a new command or step is followed by late commands. */
 const CHANCE = 0.2;
 const IGNORE = { onResult: () => undefined, onRefused: () => undefined };
 

@@ -1,8 +1,8 @@
 /**
- * Damage to the log of a simulated machine: to its journal, its state and its generations.
+ * Corrupts a simulated machine's log: its journal, state and generations.
  *
- * The journal's last batches are spared until the watermark or a later batch says that they were durable. Their loss looks
- * exactly like a crash before their fsync (docs/internals/formats.md, "The last stretch"), so no node can be blamed for missing it.
+ * The journal's last batches are spared until the watermark or a later batch shows that they were durable. Losing them
+ * looks exactly like a crash before their fsync (see docs/internals/formats.md), so no node could detect it.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { EMPTY_BYTES, equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';
@@ -96,8 +96,8 @@ export class LogDamage {
   // ---- lost batches ----------------------------------------------------------------------------------------------
 
   /**
-   * The journal loses `count` batches from number `from` on, and the state loses the drains since the node's start. The drain that
-   * opened the log is lost only if `from` is 1, which is its number in a first life.
+   * The journal loses `count` batches starting at `from`, and the state loses the drains since the node started. The
+   * drain that opened the log is lost only if `from` is 1, which is its number in the node's first run.
    */
   loseBatches(from: BatchNumber, count: number): void {
     const first = from > 1 ? 1 : 0;

@@ -1,7 +1,8 @@
 /**
- * Changes of members under load: learners come, take the places of voters, one or several in one joint change, and
- * members leave. One step a fault, on whatever the group's leader has in force, so that steps meet crashes, partitions
- * and each other. Voters never get fewer than the cluster's replicas: a disk that loses data must stay a minority.
+ * Membership changes under load. Learners are added, one or more replace voters in a joint change, and members leave.
+ * Each fault makes one step from the leader's current configuration, so that steps overlap with crashes, partitions and
+ * each other. The voter count never drops below the replica count, so that a disk that loses data stays in the
+ * minority.
  */
 import type { NodeId, Prng, ReplicaId } from '../../../src/base/index.js';
 import type { Configuration, MembershipChange } from '../../../src/raft/index.js';
@@ -21,12 +22,12 @@ export function changeMembers({ cluster }: FaultWorld, prng: Prng): void {
   const homes = new Set(configuration.homes.map(({ node }) => node));
   const spare = cluster.machines.filter((m) => !m.isLeftOut && !homes.has(m.nodeId)).map((m) => m.nodeId);
   const change = drawChange(configuration, spare, cluster.options.replicas, prng);
-  // A refusal is an answer, too: the group is joint, a learner is behind, the leader has just changed.
-  // Past its host, which would not notice that a sleeping core woke.
+  // Rejections are expected if the group is joint, a learner lags, or the leader has just changed. This call bypasses
+  // the host, which wouldn't notice a quiesced core waking up.
   if (change !== null && raft?.quiesced === false) raft.proposeChange(change);
 }
 
-/** null: nothing may be changed as things stand. */
+/** Returns null if no change is currently allowed. */
 export function drawChange(
   configuration: Configuration,
   spareNodes: readonly NodeId[],

@@ -1,13 +1,12 @@
 /**
- * Faults that wait for the moment that matters. A crash at a random time seldom falls into the few milliseconds
- * between a promise and its fsync; these make that gap wide (slow disks) and strike inside it. Harmless to a node
- * that keeps its promises.
+ * Precisely timed faults. A random crash rarely falls in the few milliseconds between a promise and its fsync, so these
+ * faults widen that window with slow disks and then strike inside it. A correct node is unaffected.
  *
- * `election`: the leader of a group is killed, the others' disks are slow. At the instant a new leader A appears,
- *   A is killed and every voter loses power. The old leader and the voters come back without A. A voter that had
- *   told its vote before it was durable can now vote again in A's term: two leaders in one term.
- * `acknowledgement`: followers' disks are slow under load, then all machines lose power at once. All come back but
- *   one leader. A follower that had acknowledged before its fsync lacks what the leader had committed by that word.
+ * - `election`: The group's leader is killed while the other disks are slow. As soon as a new leader A appears, A is
+ *   killed and every voter loses power. The old leader and the voters restart without A. A voter that sent its vote
+ *   before it was durable can now vote again in A's term, which produces two leaders in one term.
+ * - `acknowledgement`: The followers' disks are slow under load, and then all machines lose power at once. All restart
+ *   except one leader. A follower that acknowledged before its fsync now lacks entries that the leader committed.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
@@ -22,7 +21,7 @@ const PATIENCE_MS = 2_500;
 
 export class Strikes {
   private stopped = false;
-  /** One strike at a time: a second would take away the first one's moment. */
+  /** Only one strike runs at a time, because a second would disturb the first one's timing. */
   private busy = false;
   private readonly checkers: SafetyCheckers;
 
@@ -42,8 +41,8 @@ export class Strikes {
     if (this.busy || old === undefined || cluster.machines.some((m) => m.life === null)) return;
     this.busy = true;
     const others = cluster.machines.filter((m) => m !== old);
-    // The candidate must win quickly, its voters must be slow: which is which shows only afterwards, so one of the
-    // others keeps a fast disk.
+    // The candidate must be fast and its voters slow. The roles aren't known in advance, so one random node keeps a
+    // fast disk.
     const fast = prng.pick(others);
     for (const machine of others) if (machine !== fast) machine.disk.slowFactor = SLOWNESS;
     cluster.crash(old, 'kill');
@@ -52,7 +51,7 @@ export class Strikes {
       const winner = cluster.ofNode(node);
       if (struck || winner === null || winner === old) return;
       struck = true;
-      // Not inside the node's own call: right after this event, before anything else happens.
+      // Strike right after this event rather than inside the node's own call.
       loop.schedule(WORLD, 0, () => this.strikeElection(old, winner, prng));
     };
     this.later(PATIENCE_MS, () => {
@@ -114,7 +113,7 @@ export class Strikes {
   }
 }
 
-/** Without fsync only the weak machine may: the others must lose nothing, so that all that was acknowledged is there. */
+/** Without fsync, only the weak machine may lose power, so that all acknowledged writes survive. */
 export function mayLosePower({ sync, weakMachine }: Swarm, { index }: Machine): boolean {
   return sync || index === weakMachine;
 }

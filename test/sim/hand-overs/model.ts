@@ -32,9 +32,9 @@ export type Rule = keyof typeof RULES;
 
 export interface Bounds {
   readonly handOvers: number;
-  /** Of all hand-overs together. */
+  /** Total across all hand-overs. */
   readonly attempts: number;
-  /** Of one attempt, before the seal. */
+  /** Per attempt, before the seal. */
   readonly batches: number;
   /** Sets, deletions and flushes. */
   readonly writes: number;
@@ -102,7 +102,7 @@ interface State {
   readonly attempts: readonly Attempt[];
   readonly writes: number;
   readonly leaderChanges: number;
-  /** What the client was told. */
+  /** The value that was acknowledged to the client. */
   readonly item: number;
   readonly highestVersion: number;
 }
@@ -192,7 +192,7 @@ class Model {
   violationIn(state: State): string | null {
     const serving = SIDES.filter((side) => this.serves(state, side));
     if (serving.length > 1) return 'two owners';
-    // Whatever has happened, the map's owner must be able to go on once it has the current epoch.
+    // In every state, the map's owner must be able to continue once it has the current epoch.
     const epoch = state.epochs.length - 1;
     const owner = ownerAt(state, epoch);
     const shards = serving.map((side) => state.shards[side]);
