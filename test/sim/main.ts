@@ -1,8 +1,8 @@
 /**
- * The simulator's command line (`--help` tells the options). Prints the seed first, a line per run, and ends with
- * `N passed, N failed`; exit code 1 on a failure, with what failed, the few faults that it takes, and the line that
- * repeats it. Run i has seed + i, so that each can be repeated by itself.
- * With `--raft-trace FILE` it writes a trace for a model check instead (trace/command.ts).
+ * The simulator's command line (see `--help`). Prints the seed, one line per run, and finally `N passed, N failed`. On
+ * a failure it exits with code 1 and prints the error, the minimal set of faults, and a command that reproduces it. Run
+ * i uses seed + i, so each run can be repeated on its own. With `--raft-trace FILE`, it writes a trace for a model
+ * check instead (trace/command.ts).
  */
 import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -50,7 +50,7 @@ interface Options {
   readonly seed: number;
   readonly runs: number;
   readonly steps: number;
-  /** 0: no limit by time; else go on with further seeds until it is over. */
+  /** Keep running more seeds for this long. 0 disables the time limit. */
   readonly minutes: number;
   readonly kinds: readonly FaultKind[] | null;
   readonly faults: ReadonlySet<number> | null;
@@ -79,7 +79,7 @@ function main(): number {
   console.log(`seed: ${options.seed}`);
   const batch = new Batch();
   playAll(options, batch);
-  // A batch of a few kinds, or of planted bugs, need not have seen everything.
+  // A batch with selected fault kinds or planted bugs doesn't need full coverage.
   const isWhole =
     (options.kinds ?? options.faults ?? options.breakRule ?? options.handOvers ?? options.transactions) ===
     null;
@@ -91,7 +91,7 @@ function main(): number {
   console.log(batch.marksLine());
   console.log(batch.speedLine());
   if (options.minutes > 0) for (const line of batch.targetLines()) console.log(line);
-  // A worthless batch counts as one failure, so that the last line tells it too.
+  // A batch without enough coverage counts as one failure, so that the last line reflects it.
   const failed = batch.failed + (shortcomings.length > 0 ? 1 : 0);
   console.log(`${batch.passed} passed, ${failed} failed`);
   return failed === 0 ? 0 : 1;
@@ -138,7 +138,7 @@ function runOptions(options: Options, seed: number, faults: ReadonlySet<number> 
   };
 }
 
-/** The node and the client as they are, or with the bug planted in one of them. */
+/** The node and client under test, possibly with a planted bug in one of them. */
 function whatIsTested(
   rule: BreakRule | KvBug | ClientBug | null,
 ): Pick<RunOptions, 'createNode' | 'createEngine' | 'faults' | 'swarm'> {
@@ -163,7 +163,7 @@ function explain(report: RunReport, options: Options, wallMs: number): void {
   if (options.shrinkSeconds > 0) findFew(report, options);
 }
 
-/** The few faults that the failure takes, and the line that plays it with them alone. */
+/** Finds the minimal faults that cause the failure, and prints a command that replays only those. */
 function findFew(report: RunReport, options: Options): void {
   const endMs = performance.now() + options.shrinkSeconds * 1000;
   const numbers = report.faults.map(({ number }) => number);

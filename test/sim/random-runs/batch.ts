@@ -1,7 +1,7 @@
 /**
- * Many runs: a line for each, totals, and the rules by which a batch proves nothing. A batch of 40 runs or more fails
- * when a counter is 0 over all of it, or when a run acknowledged fewer than 200 operations; one of five minutes or more
- * when a required mark (marks.ts) was never hit.
+ * A batch of runs: one output line per run, totals, and coverage requirements. A batch of 40 or more runs fails if a
+ * counter stays at 0 or a run acknowledged fewer than 200 operations. A batch of five minutes or more fails if a
+ * required mark (marks.ts) was never hit.
  */
 import { FAULT_KINDS, type FaultKind } from '../faults/fault-plan.js';
 import { MARKS, REQUIRED_MARKS, type Mark } from '../checks/marks.js';
@@ -32,7 +32,7 @@ const SDK_COUNTERS = ['ok', 'refused', 'unknown', 'cancelled', 'compared', 'rest
 export class Batch {
   passed = 0;
   failed = 0;
-  /** Time that runs took: of the clock, and of the processor, which is less where others want it too. */
+  /** Wall-clock time and CPU time of the runs. CPU time is lower on a busy machine. */
   wallMs = 0;
   private cpuMs = 0;
   private events = 0;
@@ -63,7 +63,7 @@ export class Batch {
     this.operations += report.acknowledged + report.failed + report.unknown;
     this.unknown += report.unknown;
     this.events += report.events;
-    // A run that failed was cut short: that is no fault of the workload.
+    // A failed run was cut short, so its low count isn't the workload's fault.
     if (report.failure === null && report.acknowledged < STEPS_MIN) this.meagre.push(report.seed);
   }
 
@@ -76,7 +76,7 @@ export class Batch {
     return `totals: ${totals}, unknown ${this.unknown}, events ${this.events}`;
   }
 
-  /** SDK calls by outcome, the failed ones by code, too. */
+  /** SDK calls by outcome, and failed calls by error code. */
   sdkLine(): string {
     const outcomes = SDK_COUNTERS.map((name) => `${name} ${this.sdk[name]}`);
     const codes = [...this.sdkCodes].sort((a, b) => b[1] - a[1]).map(([code, count]) => `${code} ${count}`);
@@ -91,7 +91,7 @@ export class Batch {
     return `marks: ${MARKS.map((mark) => `${mark} ${this.marks.get(mark) ?? 0}`).join(', ')}`;
   }
 
-  /** How much was simulated, in a second of real time and in one of the processor's. */
+  /** Simulation throughput per second of wall-clock time and of CPU time. */
   speedLine(): string {
     const [wall, cpu] = [this.wallMs / 1000, this.cpuMs / 1000];
     const rate = (count: number, seconds: number): string => {
@@ -108,7 +108,7 @@ export class Batch {
     return `speed: ${this.runs} runs in ${wall.toFixed(1)} s (processor ${cpu.toFixed(1)} s), ${figures.join(', ')}`;
   }
 
-  /** Whether that is as much as a core should do; processor time, so that others on the machine don't matter. */
+  /** Compares throughput with the per-core target. Uses CPU time, so that other processes don't affect it. */
   targetLines(): string[] {
     const seconds = Math.max(this.cpuMs / 1000, 0.001);
     const told = (name: string, count: number, target: number): string => {
@@ -122,7 +122,7 @@ export class Batch {
     ];
   }
 
-  /** What makes a whole batch worthless although its runs passed; empty when it is fine, or too small to tell. */
+  /** Coverage gaps that fail a batch although its runs passed. Empty if there are none or the batch is too small. */
   shortcomings(): string[] {
     const marks = this.wallMs < MARKS_AFTER_MS ? [] : this.missingMarks();
     if (this.runs < WHOLE_BATCH_RUNS) return marks;

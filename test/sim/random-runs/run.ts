@@ -1,8 +1,8 @@
 /**
- * One run, of the kind that its seed draws (swarm.ts). A phase of safety: a cluster is born, and clients work while
- * faults happen. Then a phase of liveness: everything is repaired, or all but a minority, and within bounded time every
- * client must write, every shard must take a write and a read, and the cluster must converge. At last the history must
- * be linearizable. A run is a function of its options: the same ones give the same trace hash.
+ * One run, configured by its seed (swarm.ts). In the safety phase, a cluster is created and clients work while faults
+ * are injected. In the liveness phase, everything (or all but a minority) is repaired. Within a bounded time, every
+ * client must then write, every shard must serve a write and a read, and the cluster must converge. Finally, the
+ * history must be linearizable. Runs are deterministic: the same options give the same trace hash.
  */
 import { Prng } from '../../../src/base/index.js';
 import { RequestDispatcher } from '../../../src/client/index.js';
@@ -44,21 +44,21 @@ import { drawPace, pausingNode } from '../worlds/pausing-node.js';
 
 export interface RunOptions {
   readonly seed: number;
-  /** Operations to acknowledge before the faults end; less than `STEPS_MIN` say too little. */
+  /** Operations to acknowledge before the faults end. Fewer than `STEPS_MIN` give too little coverage. */
   readonly steps: number;
   readonly createNode: CreateSimNode;
   /** Only these kinds of fault; null draws a selection. */
   readonly faults?: readonly FaultKind[] | null;
-  /** Of the faults planned only those with these numbers; null: all. */
+  /** Runs only the planned faults with these numbers. Null runs all. */
   readonly onlyFaults?: ReadonlySet<number> | null;
-  /** What is not to be drawn. */
+  /** Fixed values that override the random choices. */
   readonly swarm?: Partial<Swarm>;
-  /** The SDK's clients are made by this; the SDK itself when left out. */
+  /** Creates the SDK clients' engines. Defaults to the real SDK. */
   readonly createEngine?: CreateEngine;
   readonly print?: ((line: string) => void) | null;
 }
 
-/** Requests that a client has under way. */
+/** The maximum number of requests that a client has in flight. */
 const RESP_LANES_MAX = 5;
 const SDK_LANES_MAX = 6;
 
@@ -67,13 +67,13 @@ export interface RunReport {
   readonly swarm: Swarm;
   /** null when the run passed. */
   readonly failure: string | null;
-  /** Who found it: the name of the error; '' when the run passed. */
+  /** The name of the error that failed the run, or '' if it passed. */
   readonly checker: string;
   /** The faults that were played, in order. */
   readonly faults: readonly PlannedFault[];
   /** Rare paths taken (marks.ts). */
   readonly marks: ReadonlyMap<Mark, number>;
-  /** The nodes' last log lines; only of a failed run. */
+  /** The nodes' last log lines. Only set for a failed run. */
   readonly logs: readonly string[];
   /** JSON lines (docs/internals/testing.md). */
   readonly history: () => string;
@@ -85,9 +85,9 @@ export interface RunReport {
   readonly partitions: number;
   readonly snapshots: number;
   readonly checkpoints: number;
-  /** How often a replica fell asleep. */
+  /** How often a replica quiesced. */
   readonly quiesces: number;
-  /** Whole walks of SCAN, and those of them that saw an election. */
+  /** Completed SCAN iterations, and how many of them spanned an election. */
   readonly walks: number;
   readonly walksAcrossElections: number;
   /** Transactions that were acknowledged, and those that a watched key aborted. */
@@ -107,21 +107,21 @@ export const STEPS_MIN = 200;
 /** Virtual time that each part of a run may take. */
 const BIRTH_MS_MAX = 60_000;
 const FAULTS_MS_MAX = 40_000;
-/** Also with next to no faults a run lasts this long, so that clocks and checkpoints have their part. */
+/** The minimum duration even with few faults, so that clocks and checkpoints are exercised. */
 const FAULTS_MS_MIN = 5_000;
-/** But no longer than it takes to acknowledge so many: quick clients on a quick network say nothing new after that. */
+/** Caps that duration, because fast clients on a fast network add no coverage after this many operations. */
 const OPERATIONS_MAX = 6_000;
 const RECOVERY_MS_MAX = 30_000;
 /** A long run with many stale reads of one key needs a few million. */
 const SEARCH_STEPS_MAX = 10_000_000;
-/** A move waits half a minute for a node that is down before it goes without it. */
+/** A move waits 30 s for a node that is down before it proceeds without it. */
 const PLANS_MS_MAX = 90_000;
 /** So short that merged shards are retired while clients still have writes in doubt there. */
 const RETIRE_AFTER = '1500ms';
-/** How often a condition is looked at, in virtual milliseconds. */
+/** How often a condition is checked, in virtual milliseconds. */
 const POLL_MS = 20;
 
-/** Where everybody sleeps: for how long that is looked at, and what may happen meanwhile. */
+/** How long a fully quiesced cluster is observed, and how much activity is allowed. */
 const REST_STEPS = 10;
 const REST_EVENTS_PER_MS_MAX = 10;
 
@@ -140,7 +140,7 @@ export function runSimulation(options: RunOptions): RunReport {
   return run.report(null, '');
 }
 
-/** A checker's words suffice; of anything else, the place matters too. */
+/** A checker's message is enough. Other errors also need their stack trace. */
 function describeError(error: Error): string {
   const ours = [
     'SafetyViolation',
@@ -360,7 +360,7 @@ class Run {
     this.until(BIRTH_MS_MAX, () => (isSet ? null : `${name} is not set`));
   }
 
-  /** Under faults: until enough was acknowledged, or time is up. */
+  /** Runs under faults until enough operations are acknowledged or time runs out. */
   private work(): void {
     const beginMs = this.loop.now();
     while (this.loop.now() < beginMs + FAULTS_MS_MAX) {
@@ -393,7 +393,7 @@ class Run {
     this.expectRest();
   }
 
-  /** A node that has nothing to do takes no turns: one that goes round all the time has a hundred in each millisecond. */
+  /** An idle node runs no event loop turns, while a busy-looping node runs a hundred per millisecond. */
   private expectRest(): void {
     const before = this.loop.eventsRun;
     for (let i = 0; i < REST_STEPS; i++) this.step();
@@ -404,7 +404,7 @@ class Run {
       );
   }
 
-  /** Machines whose node has to end, or that have not joined again. */
+  /** Machines whose node has yet to exit, or that haven't rejoined. */
   private whoIsRemoved(): string | null {
     const { machines } = this.cluster;
     const found = machines.find(
@@ -413,7 +413,7 @@ class Run {
     return found === undefined ? null : `${found.name} was removed, and is no member again`;
   }
 
-  /** Every shard takes a write and answers reads, by both doors. */
+  /** Checks that every shard serves a write and reads, over both RESP and the SDK. */
   private askEveryShard(): void {
     const [connection] = this.connections;
     connection?.writeAll(PROBES);
@@ -442,12 +442,12 @@ class Run {
     return [...this.history.operations, ...this.evictions.operations];
   }
 
-  /** Those who ask what the history records. */
+  /** The clients whose operations are recorded in the history. */
   private get askers(): (SimConnection | SimSdkClient)[] {
     return [...this.connections, ...this.sdkClients];
   }
 
-  /** Those who check the answers themselves. */
+  /** The clients that check their own replies. */
   private get checkingClients(): (
     | SimScanner
     | SimTransactionClient
@@ -470,7 +470,7 @@ class Run {
 
   // ---- helpers ---------------------------------------------------------------------------------------------------
 
-  /** Runs until `missing` says null; its last words are the failure when that takes longer than `msMax`. */
+  /** Runs until `missing` returns null. After `msMax`, fails with its last result. */
   private until(msMax: number, missing: () => string | null): void {
     const endMs = this.loop.now() + msMax;
     for (;;) {

@@ -1,16 +1,16 @@
 /**
- * From a failing run's faults to the few that it takes: delta debugging (Zeller and Hildebrandt, 2002, "ddmin"). Seeds
- * are fixed, so the faults that are left happen as they did; the story around them changes, and may fail no longer, so
- * every candidate is played. What is left is minimal in that no single one of the last round's parts could be spared.
+ * Reduces a failing run's faults to a minimal set by delta debugging (Zeller and Hildebrandt, 2002, "ddmin"). Seeds are
+ * fixed, so the remaining faults happen as before. The rest of the run changes and may no longer fail, so every
+ * candidate is replayed. The result is minimal in that none of the last round's chunks can be removed.
  */
 export interface Shrunk {
   readonly faults: readonly number[];
   readonly runs: number;
-  /** False when time was over first: fewer might do. */
+  /** False if time ran out first, so that fewer faults might be enough. */
   readonly isMinimal: boolean;
 }
 
-/** `fails`: plays the run with these faults alone. `isTimeOver` is asked before every run. */
+/** `fails` replays the run with only the given faults. `isTimeOver` is called before every run. */
 export function shrink(
   all: readonly number[],
   fails: (faults: readonly number[]) => boolean,
@@ -31,7 +31,7 @@ export function shrink(
   while (left.length > 1 && !isCut) {
     const chunks = cutInto(left, parts);
     const rests = chunks.map((chunk) => left.filter((fault) => !chunk.includes(fault)));
-    // With two parts each is the other's rest.
+    // With two chunks, each is the other's complement.
     const alone = chunks.find(stillFails);
     const rest = alone === undefined && parts > 2 ? rests.find(stillFails) : undefined;
     if (alone !== undefined) {

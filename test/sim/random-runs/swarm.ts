@@ -1,7 +1,7 @@
 /**
- * What kind of run a seed stands for: a swarm. Each seed has its own size of cluster, clients, network, clocks and
- * limits, and its own selection of fault kinds with their rate: with some kinds off, the others go deeper, and what a
- * mixture of everything would hide comes to light. All of it is drawn from the seed, and printed with it.
+ * Derives a run's configuration from its seed (swarm testing). Each seed has its own cluster size, clients, network,
+ * clocks, limits, fault kinds and fault rate. Disabling some fault kinds lets the others go deeper, and exposes bugs
+ * that a mix of everything would hide. The configuration is printed with the seed.
  */
 import type { Prng } from '../../../src/base/index.js';
 import {
@@ -39,19 +39,19 @@ export interface Swarm {
   readonly network: NetworkProfile;
   readonly checkpointEntries: number;
   readonly checkpointBytes: number;
-  /** Bytes of commands that a node holds unanswered; small ones make nodes refuse. */
+  /** Bytes of unanswered commands that a node may hold. Small values make nodes reject commands. */
   readonly inflightBytesMax: number;
-  /** What a node gives to tables; null: no limit. */
+  /** A node's memory limits for tables, or null for no limit. */
   readonly memory: MemoryLimits | null;
   /** The setting for hand-overs. At a low speed a copy takes many batches, and large collections are sent in pieces. */
   readonly copySpeed: string;
   readonly kinds: readonly FaultKind[];
   readonly faultsPerSecond: number;
-  /** The machine whose disk may do what no machine could bear alone; null: every disk is honest. */
+  /** The one machine whose disk may lose or corrupt synced data, or null if there is none. */
   readonly weakMachine: number | null;
   /** False: clients' writes go without fsync, and only the weak machine may lose power. */
   readonly sync: boolean;
-  /** The weak machine is not repaired at the end: the others must do without it. */
+  /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
 }
 
@@ -79,7 +79,7 @@ export type NetworkProfile = keyof typeof NETWORK_PROFILES;
 const PROFILES = Object.keys(NETWORK_PROFILES) as NetworkProfile[];
 
 const KIND_ON = 0.5;
-/** Damage makes a replica silent for the rest of a run: most runs shall have all of them to the end. */
+/** Corruption takes a replica out for the rest of a run, and most runs should keep all replicas. */
 const DAMAGE_ON = 0.3;
 const LEFT_OUT = 0.25;
 const BUDGET_ON = 0.3;
@@ -90,14 +90,14 @@ const HOSTILE_ON = 0.4;
 const COLLECTIONS_ON = 0.3;
 const CROSS_SHARD_ON = 0.3;
 const UNSYNCED = 0.1;
-/** How early a key may go says less in such runs. */
+/** Such runs have weaker checks for early expiry. */
 const CLOCKS_STEP_ON = 0.2;
 const LATE_ON = 0.3;
 const HAND_OVERS_ON = 0.3;
-/** Of a run that has them, about one fault in so many asks for a hand-over. */
+/** In runs with hand-overs, about one in this many faults requests one. */
 const FAULTS_PER_HAND_OVER = 3;
 
-/** `only`: these kinds of fault and no others; `fixed`: what is not drawn. */
+/** `only` restricts the fault kinds, and `fixed` overrides random choices. */
 export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: Partial<Swarm> = {}): Swarm {
   const size = prng.unit();
   const nodes = fixed.nodes ?? (size < 0.5 ? 3 : size < 0.6 ? 1 : size < 0.8 ? 4 : 5);
@@ -109,7 +109,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     return isOn && (hasWeak || !isDamage(kind));
   });
   const wanted = only === null ? drawn : [...only];
-  // Without a spare node nobody can take a member's place.
+  // Replacing a member requires a spare node.
   const isPossible = (kind: FaultKind): boolean =>
     nodes > replicas || (kind !== 'membership' && !isSlow(kind));
   const kinds = wanted.filter((kind) => (nodes > 1 || !NEED_PEERS.has(kind)) && isPossible(kind));
@@ -132,14 +132,14 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     weakMachine: mayBeWeak ? weakMachine : null,
     isWeakLeftOut: mayBeWeak && prng.chance(LEFT_OUT) && !mayVoteTwice(kinds),
   };
-  // Drawn last, so that what a seed stood for before it was there stays.
+  // Drawn last, so that older seeds keep their meaning.
   const memory = prng.chance(BUDGET_ON) ? drawMemory(prng, fixed.shards ?? drawnFirst.shards) : null;
   // A node that is left out at the end may be the one that another's removal needs.
   if (only === null && nodes > replicas && !drawnFirst.isWeakLeftOut && prng.chance(KIND_ON))
     kinds.push(...SLOW_KINDS);
   if (only === null && prng.chance(CLOCKS_STEP_ON)) kinds.push(...SHARED_CLOCK_KINDS);
   if (only === null && prng.chance(LATE_ON)) kinds.push(...LATE_KINDS);
-  // One machine alone loses power then: a group can spare its replica.
+  // Only one machine loses power in that case, and a group can tolerate losing its replica.
   const sync = fixed.sync ?? !(replicas >= 3 && prng.chance(UNSYNCED));
   const swarm = {
     ...drawnFirst,
@@ -160,7 +160,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
       kinds.push(...HAND_OVER_KINDS);
   swarm.hasPauses ||= swarm.hasHostileClients;
   if (swarm.memory === null) return swarm;
-  // Scanners, hostile clients and clients of transactions, rules and collections keep keys of their own that nobody may take away.
+  // Scan, hostile, transaction, rule and collection clients have their own keys, which must not be evicted.
   return {
     ...swarm,
     clients: { ...swarm.clients, scanners: 0 },
@@ -171,15 +171,15 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
   };
 }
 
-/** So little that a handful of keys are too many for a shard, and so much that one value of the workload has room. */
+/** Small enough that a handful of keys overflow a shard, but large enough for one workload value. */
 function drawMemory(prng: Prng, shards: number): MemoryLimits {
   if (prng.chance(0.5)) return { bytesMax: 0, itemsMax: shards * prng.between(2, 5) };
   return { bytesMax: shards * prng.between(2200, 4000), itemsMax: 0 };
 }
 
 /**
- * A machine that lost its folder, or what its log said of it, joins as another node. A change of members that is made by hand may give both nodes
- * a vote: without the machine a group would then lack two.
+ * A machine that lost its directory, or the identity in its log, rejoins as a new node. A manual membership change may
+ * make both nodes voters, so that losing the machine would cost a group two votes.
  */
 function mayVoteTwice(kinds: readonly FaultKind[]): boolean {
   return kinds.includes('membership') && (kinds.includes('lose_folder') || kinds.includes('lose_log'));
@@ -205,7 +205,7 @@ function isDamage(kind: FaultKind): boolean {
   return (DAMAGE_KINDS as readonly FaultKind[]).includes(kind);
 }
 
-/** Without peers these would be no faults at all, or lose what only peers could give back. */
+/** Without peers, these faults either do nothing or lose data that only peers could restore. */
 const NEED_PEERS: ReadonlySet<FaultKind> = new Set([
   'partition',
   'one_way',
@@ -217,7 +217,7 @@ const NEED_PEERS: ReadonlySet<FaultKind> = new Set([
   ...DAMAGE_KINDS,
 ]);
 
-/** One line: enough to understand a run without playing it. */
+/** A one-line summary of the run's configuration. */
 export function describeSwarm(swarm: Swarm): string {
   const { clients } = swarm;
   const weak = swarm.weakMachine === null ? 'none' : `n${swarm.weakMachine + 1}`;

@@ -1,8 +1,8 @@
 /**
- * Replays a trace against Raft as the model has it, and throws at the first line that does not follow. It is no model
- * check (that looks at every order), but it holds each line to what the lines before allow: what is received was sent,
- * a leader has a majority's votes, commit indexes are what a majority acknowledged, a start finds what a Ready handed
- * out, and every field is there.
+ * Replays a trace against the Raft model, and throws at the first line that violates it. Unlike a model check, this
+ * doesn't explore every ordering. It checks each line against the earlier ones: received messages were sent, a leader
+ * has a majority of votes, commit indexes were acknowledged by a majority, a restart finds what a Ready persisted, and
+ * every field is present.
  */
 interface State {
   readonly term: number;
@@ -47,7 +47,7 @@ interface Line {
 }
 type Event = Line['event'];
 
-/** A message on its way; an append carries the terms of its entries. */
+/** A message in flight. An append carries the terms of its entries. */
 interface Sent {
   readonly text: string;
   readonly terms: readonly number[];
@@ -65,9 +65,9 @@ interface Replica {
   match: Map<string, number>;
   /** Sent since the last Ready. */
   pending: Sent[];
-  /** What it received last, while it may still change its role or term because of it. */
+  /** The last received message, while it can still change the replica's role or term. */
   inHand: { readonly msg: Msg; readonly terms: readonly number[] } | null;
-  /** What it owes: answers to what it received. */
+  /** Responses that the replica has yet to send. */
   owed: string[];
   durable: { term: number; vote: string; commit: number; log: number };
 }
@@ -158,7 +158,7 @@ class TraceCheck {
   private change(replica: Replica, { name, nid, state, msg, prop, conf }: Event): void {
     switch (name) {
       case 'BecomeFollower':
-        // A lost election, or a leader that hears no majority; other reasons were received before.
+        // The replica lost an election, or is a leader that lost its majority. Other causes arrive as earlier messages.
         replica.role = 'StateFollower';
         return;
       case 'BecomeCandidate':
@@ -345,12 +345,13 @@ class TraceCheck {
     replica.owed.push(answerText({ ...answer, type: 'MsgAppResp', reject: false, index }));
   }
 
-  /** Told before it takes effect: the next event shows the new configuration. */
+  /** Traced before it takes effect, so the next event shows the new configuration. */
   private reconfigure(replica: Replica, { prop }: Event): void {
     const voters = must(prop?.cc?.newconf);
     const [before, outgoing] = replica.conf;
     const common = voters.filter((id) => before.includes(id)).length;
-    // At most one voter comes or goes at once; more go through a joint configuration, which both majorities rule.
+    // At most one voter is added or removed at a time. Larger changes use a joint configuration, which needs both
+    // majorities.
     const changed = voters.length - common + (before.length - common);
     const isJoint = outgoing.length === 0 && changed > 1 && before.length > 0;
     replica.conf = [voters, isJoint ? before : []];

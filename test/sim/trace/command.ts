@@ -32,7 +32,7 @@ export function traceCommand(args: readonly string[]): number | null {
     if (file === '') throw new Error('--raft-trace: expected a file');
     console.log(`seed: ${seed}`);
     const lines = traceRun({ seed, preVote, isBasic, events });
-    // With PreVote a run takes turns that the model, and so its check, doesn't know.
+    // With PreVote, a run takes steps that the model and its check don't cover.
     if (!preVote) checkTrace(lines);
     writeFileSync(file, `${lines.join('\n')}\n`);
     console.log(`${lines.length} events of one group written to ${file}`);

@@ -1,6 +1,6 @@
 /**
- * Events of the core's tracer as the JSON lines that a trace validator of etcd's Raft model reads. Time is the event's
- * number: it only has to rise, and with a fixed width, since such files are sorted as text.
+ * Formats the core's trace events as JSON lines for the trace validator of etcd's Raft model. The timestamp is the
+ * event's number. It only has to increase, and it has a fixed width because these files are sorted as text.
  */
 import type { TracedMessage, TraceEvent } from '../../../src/raft/index.js';
 
@@ -36,7 +36,7 @@ function nameOf(event: TraceEvent): string {
   switch (event.name) {
     case 'Send': {
       const { type } = event.message;
-      // To the model a snapshot is an append of all that it holds.
+      // The model treats a snapshot as an append of all its entries.
       return `Send${type === 'MsgSnap' ? 'AppendEntriesRequest' : MESSAGES[type]}`;
     }
     case 'Receive': {

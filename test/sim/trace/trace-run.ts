@@ -1,12 +1,12 @@
 /**
- * A run of one group made for a model check: the core with an in-memory network, told event by event. It goes through
- * elections, a partition with a log that has to be cut, a crash, a learner that is caught up by snapshot, and a joint
- * change of members, in an order and with messages late or lost as the seed says; then through the same again until
+ * Runs one group's consensus cores on an in-memory network, and traces every event for a model check. The run includes
+ * elections, a partition that forces log truncation, a crash, a learner that catches up by snapshot, and a joint
+ * membership change. The seed determines their order and which messages are delayed or lost. The stages repeat until
  * there are enough events.
  *
- * The model's terms are kept: what a Ready hands out is durable at once; a replica crashes only when it has nothing to
- * hand out; no message comes twice; and the group is born with one entry for each of its first voters, of term 1 and
- * committed, as the model's groups are.
+ * The run follows the model's assumptions: a Ready is durable immediately, a replica crashes only when it has no
+ * pending Ready, no message is duplicated, and the group starts with one committed entry of term 1 for each initial
+ * voter.
  */
 import { must, Prng } from '../../../src/base/index.js';
 import type { Entry, MembershipChange, Message, Raft, TraceEvent } from '../../../src/raft/index.js';
@@ -20,7 +20,7 @@ export interface TraceOptions {
   readonly preVote: boolean;
   /** Leaves out what etcd's specification models differently: snapshots, membership changes, and appends across the commit index. */
   readonly isBasic?: boolean;
-  /** At most so many, and as many unless the run ends before: it never does. */
+  /** The number of events to trace. */
   readonly events: number;
 }
 
@@ -28,7 +28,7 @@ const ELECTION_TICKS = 10;
 const HEARTBEAT_TICKS = 2;
 const LATE_CHANCE = 0.15;
 const LOSS_CHANCE = 0.02;
-/** Bounds for what should come about soon; past it the run is stuck, which is a bug of its own. */
+/** Bounds the wait for a condition. A run that exceeds it is stuck, which is a bug. */
 const ROUNDS_MAX = 200;
 const FIRST_VOTERS = [1, 2, 3];
 
@@ -69,7 +69,7 @@ class TraceRun {
         heartbeatTicks: HEARTBEAT_TICKS,
         sendCommitEagerly: false,
         preVote: options.preVote,
-        // Without PreVote also no stickiness: the model has neither.
+        // Without PreVote, leader stickiness is off too, because the model has neither.
         checkQuorum: options.preVote,
         random: (limit) => random.below(limit),
         tracer: { onEvent: (event) => this.add(event) },
@@ -107,7 +107,9 @@ class TraceRun {
     }
   }
 
-  /** The leader is cut off with entries that nobody has; the others go on; then it gives them up. */
+  /**
+   * Isolates the leader with unreplicated entries. The other replicas continue, and the old leader later discards them.
+   */
   private partition(): void {
     const old = this.leader();
     this.cluster.isolate(old.id);
@@ -129,7 +131,7 @@ class TraceRun {
     this.catchUp();
   }
 
-  /** Power is cut at one replica; it comes back with what it had handed out. */
+  /** One replica loses power, and restarts with what it had persisted. */
   private crash(): void {
     const voters = this.leader().status().configuration.voters;
     const id = this.prng.pick(voters);
@@ -172,7 +174,7 @@ class TraceRun {
     this.until('the change is in force', () => this.leader().status().configuration.version > before);
   }
 
-  /** The host's part: the leader's snapshot is told as sent, and is on its way once the leader took a Ready. */
+  /** Acts as the host. The snapshot is reported as sent, and is in flight once the leader has produced a Ready. */
   private sendSnapshot(): boolean {
     const leader = this.leader();
     const to = this.cluster.at(leader.id).snapshotsWanted.shift();
@@ -219,7 +221,7 @@ class TraceRun {
     return must(this.cluster.leader(), 'leader');
   }
 
-  /** Ticks, of these replicas or of all, until something came about. */
+  /** Ticks the given replicas, or all of them, until the condition holds. */
   private until(what: string, isSo: () => boolean, ids: readonly number[] = []): void {
     for (let round = 0; round < ROUNDS_MAX; round++) {
       this.settle();
@@ -248,7 +250,7 @@ class TraceRun {
     );
   }
 
-  /** Delivers until nothing is on its way; some messages are late, and few are lost. */
+  /** Delivers messages until none is in flight. Some are delayed, and a few are lost. */
   private settle(): void {
     const { cluster, prng } = this;
     this.drain();
@@ -276,7 +278,7 @@ class TraceRun {
     );
   }
 
-  /** Takes all Readys; what they hand out is durable at once, the commit index, too. */
+  /** Processes all Readys. Their contents, including the commit index, are durable immediately. */
   private drain(): void {
     for (const [id, replica] of this.cluster.replicas) {
       while (replica.raft?.hasReady() === true) {
@@ -288,7 +290,7 @@ class TraceRun {
   }
 }
 
-/** A voter tells what is committed; in the model it doesn't. */
+/** A real voter reports its commit index, but the model's doesn't. */
 function asModelled(message: Message): Message {
   return message.type === 'vote_response' ? { ...message, commit: 0, commitTerm: 0 } : message;
 }

@@ -1,10 +1,11 @@
 /**
- * Whole nodes in one process: what `createNode` wires, over simulated ports. A machine here is a disk, clocks and an
- * address, which outlive the lives of the node that runs on it. Each life has its own owner in the loop, so that a
- * crash ends its timers, completions and streams at once.
+ * Runs complete nodes in one process, as `createNode` wires them, over simulated ports. A machine is a disk, clocks and
+ * an address, all of which survive node restarts. A life is one run of a node, from start to exit. Each life has its
+ * own owner in the loop, so a crash cancels its timers, completions and streams at once.
  *
- * A `fatal` of a node ends its life, as it ends a process. Without an injected disk fault it also fails the run, and
- * a broken invariant (an exception out of an event) always does. A machine whose disk was damaged may end for good.
+ * A node's `fatal` ends its life, as it would end a process. It also fails the run unless a disk fault was injected. A
+ * broken invariant (an exception thrown by an event) always fails the run. A machine with a corrupt disk may stay down
+ * permanently.
  */
 import { crc32, createSha1 } from '../../../src/adapters/hashes.js';
 import {
@@ -38,10 +39,10 @@ import type { SimNetwork } from './network.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from './ports.js';
 import { FakeHasher, MemoryAuditFiles } from '../../support/access.js';
 
-/** Of commands that have come in part, at each node. */
+/** The per-node limit for partially received commands. */
 const INPUT_BYTES_MAX = 8 * 1024 * 1024;
 
-/** All processes of a run are one, so a node has no figures of its own. */
+/** All nodes share one process, so a node has no process statistics of its own. */
 const SIMULATED_PROCESS: ProcessFigures = {
   processId: 1,
   operatingSystem: 'simulated',
@@ -55,7 +56,7 @@ const SIMULATED_PROCESS: ProcessFigures = {
 
 export type CrashKind = 'kill' | 'power';
 
-/** A node as under test; it tells of every consensus core and every state machine that it builds. */
+/** Creates the node under test, and reports every consensus core and state machine that it builds. */
 export type CreateSimNode = (
   ports: NodePorts,
   settings: NodeSettings,
@@ -73,40 +74,40 @@ export interface ClusterOptions {
   readonly checkpointEntries: number;
   readonly checkpointBytes: number;
   readonly inflightBytesMax: number;
-  /** Of each node; smaller than the settings' schema would let through. */
+  /** Per-node limits, which may be smaller than the settings schema allows. */
   readonly memory?: { readonly bytesMax: number; readonly itemsMax: number } | null;
   /** Prints log lines as they come; null keeps only the last ones. */
   readonly print: ((line: string) => void) | null;
-  /** How leaders confirm reads; drawn when left out. */
+  /** How leaders confirm reads. Random by default. */
   readonly reads?: 'lease' | 'quorum';
   /** False: clients' writes go without fsync. */
   readonly sync?: boolean;
-  /** The window of change feeds; drawn for each node when left out. */
+  /** The change feed window. Random for each node by default. */
   readonly feed?: NodeSettings['feed'] | undefined;
 }
 
-/** Who notes that rare paths were taken (marks.ts). */
+/** Records that rare paths were taken (marks.ts). */
 export interface ClusterMarks {
   onRaft(raft: Raft): void;
   /** At the end of a life. */
   onMetrics(metrics: MetricsRegistry): void;
   onFatal(cause: unknown): void;
-  /** A node that was removed ended for that. */
+  /** A node exited because it was removed. */
   onRemoved(): void;
   onLogLine(event: string, fields: LogFields): void;
 }
 
-/** Windows of change feeds, some so short that readers are often too late. */
+/** Change feed windows. Some are so short that readers often fall behind them. */
 const FEEDS = [
   { bytesMax: 4096, eventsMax: 20 },
   { bytesMax: 8192, eventsMax: 1000 },
   { bytesMax: 1024 * 1024, eventsMax: 32_768 },
 ];
 
-/** How long a node may take to stop in order before it counts as hung. */
+/** How long a graceful shutdown may take before the node counts as hung. */
 const STOP_MS_MAX = 30_000;
 
-/** How soon a supervisor starts a node again that ended itself. */
+/** How soon a supervisor restarts a node that exited. */
 const RESTART_MS = 300;
 /** How long a shard may take to be verified. */
 const VERIFY_MS = 5_000;
@@ -130,26 +131,26 @@ export interface Machine {
   lives: number;
   /** Known once the machine is a member; 0 before. */
   nodeId: NodeId;
-  /** Injected disk faults that wait to end a life of this machine's node. */
+  /** Pending injected disk faults that will make this machine's node exit. */
   faultsDue: number;
-  /** How often its disk was full: from the first time on its node may end for that. */
+  /** How often the disk was full. After the first time, the node is allowed to exit for that reason. */
   fullCount: number;
-  /** Its disk lost or spoilt something: its replicas may be suspect, and its node may refuse to run. */
+  /** The disk lost or corrupted data, so its replicas may be suspect and its node may refuse to run. */
   isDamaged: boolean;
   /** It does not come back. */
   isLeftOut: boolean;
-  /** Name of the error for which its node ended itself last; '' without one. */
+  /** The name of the error with which the node last exited, or '' if there is none. */
   endedBy: string;
   /** The consensus cores of its present life. */
   rafts: Raft[];
 }
 
-/** Storage says that this data directory is beyond what a restart can mend. */
+/** Storage errors that a restart can't fix. */
 const BEYOND_REPAIR: ReadonlySet<string> = new Set([
   'LOG_MISSING',
   'DAMAGED_NODE_RECORD',
   'UNKNOWN_FORMAT',
-  // The disk lost the number of the last start, and nothing else that shows.
+  // The disk lost the number of the last start, with no other visible loss.
   'OLD_DATA_DIRECTORY',
 ]);
 
@@ -161,16 +162,16 @@ export class SimCluster {
   quiesces = 0;
   /** Why the run fails, found by a node itself. */
   failure: string | null = null;
-  /** Told before a node starts again. */
+  /** Called before a node restarts. */
   onRestart: ((node: NodeId) => void) | null = null;
-  /** Whether the cluster went without the node, for good: then it has to end, and its machine joins with an empty disk. */
+  /** Whether the node was permanently removed. If so, it must exit, and its machine rejoins with an empty disk. */
   wasRemoved: ((node: NodeId) => boolean) | null = null;
-  /** Hears what is worth a mark. */
+  /** Receives the events that count as coverage marks. */
   marks: ClusterMarks | null = null;
-  /** What the meta group has decided. Without it, the shards are assumed to be the founding ones. */
+  /** The meta group's state. Without it, the initial shards are assumed. */
   truth: Pick<ClusterTruth, 'state' | 'highestGroup'> | null = null;
   private wasReaddressed = false;
-  /** Ids of nodes whose disks forgot them: their machines joined again as others. */
+  /** Ids of nodes whose disks lost their identity, so that their machines rejoined as new nodes. */
   private readonly forgotten = new Set<NodeId>();
   private readonly control: ControlClient;
 
@@ -186,7 +187,7 @@ export class SimCluster {
     for (let i = 0; i < options.nodes; i++) this.machines.push(this.machine(i));
   }
 
-  /** What the clock in the middle shows: clients' machines ask the same time service. */
+  /** The median wall clock. Client machines use the same time service. */
   usualWallMs(): number {
     const all = this.machines.map(({ clock }) => clock.wallMs()).sort((a, b) => a - b);
     return all[all.length >> 1] as number;
@@ -212,7 +213,7 @@ export class SimCluster {
   start(machine: Machine): void {
     if (machine.life !== null || machine.isLeftOut) return;
     const { loop, network } = this;
-    // One that begins anew, or may have to, is given addresses that are right.
+    // A node that starts from scratch, or may have to, is given current addresses.
     if (this.wasReaddressed && (machine.nodeId === 0 || machine.isDamaged))
       this.tellSeeds(
         machine,
@@ -273,7 +274,7 @@ export class SimCluster {
     });
   }
 
-  /** A machine that was not there at the founding: it starts, and joins. At the addresses of one that is gone, if given. */
+  /** Starts a new machine that joins the cluster. If `gone` is given, the new machine reuses its addresses. */
   add(gone: Machine | null = null): Machine {
     const machine = this.machine(this.machines.length, gone?.settings);
     this.machines.push(machine);
@@ -281,24 +282,21 @@ export class SimCluster {
     return machine;
   }
 
-  /** The disk of a machine that is down, in another one with addresses of its own; it is started by the caller. */
+  /** Moves a stopped machine's disk into a new machine with its own addresses. The caller starts it. */
   moveDisk({ disk, clock, nodeId, lives }: Machine): Machine {
     const machine = { ...this.machine(this.machines.length), disk, clock, nodeId, lives };
     this.machines.push(machine);
     return machine;
   }
 
-  /**
-   * The machine's node listens elsewhere from its next start on. Its `--join` stays what it was, whatever became of the nodes
-   * there.
-   */
+  /** Changes the node's listen addresses from its next start. Its `--join` list isn't updated. */
   readdress(machine: Machine, { grpc, peer }: Pick<NodeSettings, 'grpc' | 'peer'>): void {
     this.loop.note(`readdress ${machine.name} ${grpc} ${peer}`);
     this.wasReaddressed = true;
     machine.settings = { ...machine.settings, grpc, peer };
   }
 
-  /** From its next start on the machine's node is given these in `--join`, where they are now. */
+  /** Sets the node's `--join` list to the current addresses of these machines, from its next start. */
   tellSeeds(machine: Machine, seeds: readonly Machine[]): void {
     machine.settings = { ...machine.settings, join: seeds.map(({ settings }) => settings.grpc) };
   }
@@ -331,7 +329,7 @@ export class SimCluster {
     this.end(machine, kind);
   }
 
-  /** The process stands still until `resume`; its clocks go on, and what is sent to it waits. */
+  /** Pauses the process until `resume`. Its clocks keep running, and incoming messages are queued. */
   pause(machine: Machine): void {
     if (machine.life === null) return;
     this.loop.note(`pause ${machine.name}`);
@@ -346,13 +344,13 @@ export class SimCluster {
     this.loop.resume(machine.life.owner);
   }
 
-  /** The machine is gone for good: the others must do without it. */
+  /** Takes the machine out permanently. */
   leaveOut(machine: Machine): void {
     machine.isLeftOut = true;
     this.crash(machine, 'power');
   }
 
-  /** An orderly stop, as SIGTERM gives; `done` once the process would be gone. */
+  /** Shuts the node down gracefully, as SIGTERM does. Calls `done` when the process would exit. */
   stop(machine: Machine, done: () => void): void {
     const life = machine.life;
     if (life === null) {
@@ -372,7 +370,7 @@ export class SimCluster {
     });
   }
 
-  /** Founds the cluster through the control call, asking again until it is done or was done. */
+  /** Creates the cluster through the control call, retrying until it exists. */
   init(done: () => void): void {
     const request: InitRequest = {
       shards: this.options.shards,
@@ -390,7 +388,7 @@ export class SimCluster {
     });
   }
 
-  /** Changes a setting of the cluster, asking again until it is done. */
+  /** Changes a cluster setting, retrying until it succeeds. */
   set(name: string, value: string, done: () => void): void {
     const address = must(this.machines[0], 'first machine').settings.grpc;
     const request = { action: 'set', name, value } as const;
@@ -400,7 +398,7 @@ export class SimCluster {
     });
   }
 
-  /** Hands a leadership over by the control call, as an operator would; whatever comes of it. */
+  /** Requests a leadership transfer through the control call, and ignores the outcome. */
   transfer(machine: Machine, group: GroupId, node: NodeId): void {
     const request = { group, node, forwarded: false };
     this.control.call(machine.settings.grpc, 'transfer', request, 10_000, () => undefined);
@@ -416,7 +414,7 @@ export class SimCluster {
     this.control.call(machine.settings.grpc, 'verify', request, VERIFY_MS + 2_000, done);
   }
 
-  /** The node's own word, null while it is down. */
+  /** The status that the node reports, or null while it is down. */
   status(machine: Machine): NodeStatus | null {
     const status = machine.life?.node.status() ?? null;
     if (status !== null && status.nodeId !== 0 && status.nodeId !== machine.nodeId) {
@@ -430,7 +428,7 @@ export class SimCluster {
     return this.machines.every((m) => m.isLeftOut || this.status(m)?.ready === true);
   }
 
-  /** Machines that lead this group by their own word; more than one after a partition. */
+  /** Machines that consider themselves the group's leader. There can be several after a partition. */
   leaders(group: number): Machine[] {
     return this.machines.filter((m) =>
       this.status(m)?.replicas.some((r) => r.group === group && r.role === 'leader'),
@@ -441,7 +439,7 @@ export class SimCluster {
     return this.machines.find((m) => m.nodeId === node) ?? null;
   }
 
-  /** Its machine is left out, or its disk forgot who it was, and it joined as another node: this one is down for good. */
+  /** Whether the node is permanently down, because its machine was taken out or rejoined as a new node. */
   isGone(node: NodeId): boolean {
     return this.forgotten.has(node) || this.ofNode(node)?.isLeftOut === true;
   }
@@ -514,11 +512,11 @@ export class SimCluster {
     this.loop.schedule(WORLD, RESTART_MS, () => this.start(machine));
   }
 
-  /** Whether the node had to end itself: its disk failed it, by the simulator's doing. */
+  /** Whether an injected disk fault explains the node's exit. */
   private isExcused(machine: Machine, reason: FatalReason, cause: unknown): boolean {
     if (machine.isDamaged && (reason === 'disk' || isStorageError(cause) || BEYOND_REPAIR.has(codeOf(cause))))
       return true;
-    // Its folder went while the node was opening it: that start can only fail, wherever it stood.
+    // The directory was removed while the node was opening it, so this start had to fail.
     if (machine.isDamaged && codeOf(cause) === 'ENOENT') return true;
     if (reason !== 'disk' && !isDiskError(cause)) return false;
     if (machine.fullCount > 0 && codeOf(cause) === 'ENOSPC') return true;
@@ -537,7 +535,7 @@ export class SimCluster {
       index,
       name,
       disk: new SimDisk(loop, prng.stream(`disk ${name}`), { name: `disk ${name}` }),
-      // Quartz is off by some ten parts in a million; a thousand make a run of seconds show it.
+      // Real clocks drift by tens of ppm. 1,000 ppm makes drift visible in a run of a few seconds.
       clock: new NodeClock(loop, 1 + (clocks.unit() - 0.5) * 0.002, clocks.below(1_000_000)),
       log: new KeptLog(loop, name, options.print, (event, fields) => this.marks?.onLogLine(event, fields)),
       settings:

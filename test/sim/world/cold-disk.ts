@@ -3,13 +3,13 @@ import { assert, copyBytes, toHex, type Prng } from '../../../src/base/index.js'
 import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index.js';
 
 export class SimColdDisk implements ColdDisk {
-  /** By the key in hexadecimal digits, which sort as the bytes do. Tests damage it. */
+  /** Keyed by hex strings, which sort like the bytes. Tests corrupt these records. */
   readonly records = new Map<string, Uint8Array>();
   /** While set, writes fail with it. */
   failure: Error | null = null;
   /** How long a write takes at most. */
   workMsMax = 30;
-  /** The most bytes that one write had. */
+  /** The size of the largest write. */
   writeBytesMax = 0;
   private isWriting = false;
 

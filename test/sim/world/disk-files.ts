@@ -111,7 +111,7 @@ export class Inode {
     }
   }
 
-  /** Rot: the bit is wrong in the cache and on the platter. */
+  /** Simulates bit rot, in both the cache and the durable copy. */
   flip(at: number, bit: number): void {
     this.seen.flip(at, bit);
     if (at < this.durable.length) this.durable.flip(at, bit);

@@ -1,8 +1,8 @@
 /**
- * What a simulated ordered store keeps, and what a crash leaves of it, in the manner of LevelDB: `tables` are safe;
- * `log` holds the batches since the store was opened, of which power loss takes unsynced ones, and a flipped bit a
- * run of any of them, silently. Opening moves everything into the tables. A write that the disk lost, or put in
- * another one's place, is seen by the process that made it, and gone at the next opening.
+ * A simulated ordered store with LevelDB's crash behavior. `tables` are durable. `log` holds the batches since the
+ * store was opened. A power loss drops unsynced batches, and a flipped bit silently drops any run of batches. Opening
+ * the store moves everything into the tables. A lost or misdirected write stays visible to the process that made it,
+ * and is gone when the store is reopened.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { StoreRange, StoreRecord } from '../../../src/ports/index.js';
@@ -26,7 +26,7 @@ interface LoggedBatch {
   isLost: boolean;
 }
 
-/** One character a byte: strings then compare like the keys do. */
+/** Uses one character per byte, so that the strings sort like the keys. */
 function idOf(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1');
 }
@@ -56,7 +56,7 @@ export class StoreImage {
   private dropAtOpen: { from: number; count: number } | null = null;
   /** The present state. */
   private index = new Map<string, Stored>();
-  /** Its keys in order, as of the last scan; `isSorted`: they still are all. */
+  /** The sorted keys as of the last scan. `isSorted` is true while the list is still complete. */
   private sorted: readonly string[] = [];
   private isSorted = true;
   /** The life that has it open, or 0. */
@@ -71,7 +71,7 @@ export class StoreImage {
     return this.log.length;
   }
 
-  /** As a copy of its folder has it, taken while a process may have it open. */
+  /** A copy, as if the directory were copied while a process may have it open. */
   copy(): StoreImage {
     const copy = new StoreImage();
     copy.tables = new Map(this.tables);
@@ -81,7 +81,7 @@ export class StoreImage {
     return copy;
   }
 
-  /** Reads the log file into tables; what a flipped bit spoils is dropped without a word. */
+  /** Moves the log file into the tables, and silently drops corrupt batches. */
   open(): void {
     if (this.dropAtOpen) {
       this.log.splice(this.dropAtOpen.from, this.dropAtOpen.count);
@@ -98,7 +98,7 @@ export class StoreImage {
     this.play(batch.operations);
   }
 
-  /** A write for another place landed on an older batch: that one is gone from the disk. False when there is none. */
+  /** Simulates a misdirected write that overwrites an older batch. Returns false if there is none. */
   loseOlder(prng: Prng): boolean {
     const older = this.log[prng.below(Math.max(1, this.log.length - 1))];
     if (older === undefined) return false;
@@ -107,8 +107,8 @@ export class StoreImage {
   }
 
   /**
-   * The last batches of the log count as written: nothing tells their loss from a crash before their fsync
-   * (docs/internals/formats.md, "The last stretch"), so no node can be blamed for believing it.
+   * Treats the log's last batches as written. Losing them looks exactly like a crash before their fsync (see
+   * docs/internals/formats.md), so no node could detect it.
    */
   private forgetLost(): void {
     let end = this.log.length;
@@ -133,7 +133,7 @@ export class StoreImage {
     return records;
   }
 
-  /** Everything up to the last synced batch survives, and any number of those behind it, in order. */
+  /** Everything up to the last synced batch survives, plus a random prefix of the later batches. */
   losePower(prng: Prng): void {
     let safe = 0;
     for (let i = 0; i < this.log.length; i++) if (this.log[i]?.synced) safe = i + 1;
@@ -171,7 +171,7 @@ export class StoreImage {
     for (const batch of this.log) this.play(batch.operations);
   }
 
-  /** Only scans want an order, and they are few. */
+  /** Sorting is deferred, because only scans need it and they are rare. */
   private play(operations: readonly Operation[]): void {
     const { index } = this;
     for (const { id, stored } of operations) {
@@ -183,7 +183,7 @@ export class StoreImage {
     }
   }
 
-  /** Of all keys, in order. */
+  /** The ids of all keys, in order. */
   private get ids(): readonly string[] {
     if (!this.isSorted) {
       this.sorted = [...this.index.keys()].sort((a, b) => (a < b ? -1 : 1));

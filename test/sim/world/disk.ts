@@ -23,7 +23,7 @@ import { SimBatch, StoreImage } from './disk-store.js';
 import type { Owner, SimLoop } from './loop.js';
 
 export interface SimDiskOptions {
-  /** Told in the trace. */
+  /** The name used in the trace. */
   readonly name?: string;
   /** Bounds of the time for a read, an unsynced write, and an fsync, in milliseconds. */
   readonly readMs?: readonly [number, number];
@@ -37,9 +37,9 @@ export interface SimDiskOptions {
 
 export type DiskFault = 'ENOSPC' | 'EIO';
 export type DiskTarget = 'store' | 'file' | 'sync';
-/** What a disk does wrong and calls done: nothing, or the right thing in the wrong place. */
+/** A write that the disk acknowledges, but drops or puts in the wrong place. */
 export type FalseWrite = 'lost' | 'misdirected';
-/** Of files only checkpoints count, and the journal only while `log.sync` is on. */
+/** `file` covers only checkpoints, and `journal` applies only while `log.sync` is on. */
 export type FalseWriteTarget = 'store' | 'file' | 'journal';
 
 interface InFlight {
@@ -61,10 +61,10 @@ const GIB = 1024 ** 3;
 const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id';
 
 export class SimDisk {
-  /** Times every latency; times that of an fsync alone, if that is more. */
+  /** Multiplies every latency. An fsync uses `slowSyncFactor` instead if that is larger. */
   slowFactor = 1;
   slowSyncFactor = 1;
-  /** What can still be written; null: as much as anybody likes. */
+  /** Free space, or null for unlimited. */
   roomBytes: number | null = null;
   freeBytes: number;
   totalBytes: number;
@@ -72,7 +72,7 @@ export class SimDisk {
   storeWrites = 0;
   syncs = 0;
   crashes = 0;
-  /** Starts of the machine: each has another boot id. */
+  /** The number of machine boots. Each has a different boot id. */
   boots = 1;
   /** Called when an operation begins, with its line of the trace. */
   onSubmit: ((what: string) => void) | null = null;
@@ -130,7 +130,7 @@ export class SimDisk {
     return new SimFiles(this, owner, this.tree);
   }
 
-  /** `cp -r`, or a snapshot of the volume, onto an empty disk; a process may be at work here. */
+  /** Copies to an empty disk like `cp -r` or a volume snapshot. A process may be using this disk. */
   copyTo(other: SimDisk): void {
     this.tree.copyTo(other.tree);
     for (const [path, image] of this.stores) other.stores.set(path, image.copy());
@@ -151,7 +151,7 @@ export class SimDisk {
     }
   }
 
-  /** Power loss: what was not fsynced is lost, torn or there, as chance has it. */
+  /** Simulates a power loss. Unsynced data is randomly lost, torn or kept. */
   crash(): void {
     this.processCrash();
     this.boots++;
@@ -220,7 +220,7 @@ export class SimDisk {
     this.tree.syncFolder(folderOf(path));
   }
 
-  /** `rm -rf` of all that is here. A process that has files open goes on with them: they have no name any more. */
+  /** Removes everything like `rm -rf`. A process can keep using its open files, which are now unlinked. */
   removeAll(): void {
     this.tree.removeAll();
     this.stores.clear();
@@ -259,7 +259,7 @@ export class SimDisk {
 
   // --- For the ports ----------------------------------------------------------------------------------------------
 
-  /** Runs an operation: its effect, then its completion, after a drawn time. A life that is over gets no answer. */
+  /** Applies an operation and completes it after a random delay. A life that has ended gets no completion. */
   submit(
     owner: Owner,
     what: string,
@@ -270,7 +270,7 @@ export class SimDisk {
     if (this.isOver(owner)) return;
     this.onSubmit?.(what);
     const [low, high] = this.options[latency];
-    // The slower of the two: together they would keep an fsync for minutes, long after both are over.
+    // Use the larger factor. Their product would delay an fsync for minutes, long after both faults have ended.
     const factor = Math.max(this.slowFactor, latency === 'syncMs' ? this.slowSyncFactor : 1);
     const delayMs = (low + (high - low) * this.prng.unit()) * factor;
     const operation: InFlight = { owner, what, effect, cancel: () => undefined };
@@ -305,12 +305,12 @@ export class SimDisk {
     return this.falseWrites.splice(at, at < 0 ? 0 : 1)[0]?.kind ?? null;
   }
 
-  /** For a write that went astray. */
+  /** The random generator for misdirected writes. */
   get chances(): Prng {
     return this.prng;
   }
 
-  /** Whether a failed write reached the disk all the same. */
+  /** Whether a failed write still reached the disk. */
   chance(): boolean {
     return this.prng.chance(0.5);
   }
@@ -490,7 +490,8 @@ class SimFile implements OpenFile {
 
   write(offset: number, bytes: Uint8Array, done: Done): void {
     this.use();
-    // The journal is the log, so it has the faults of the log's stores. It is written in place, and takes no more room.
+    // The journal is part of the log, so it shares the faults of the log's stores. It is written in place and needs no
+    // new space.
     const isJournal = this.path.endsWith('/log/journal');
     const fault = isJournal ? this.disk.takeFault('store') : this.disk.takeFault('file', bytes.length);
     if (isJournal) this.disk.storeWrites++;

@@ -22,7 +22,7 @@ export class SimLoop {
   private timeMs = 0;
   private nextOwner = 1;
   private readonly dead = new Set<Owner>();
-  /** Processes that stand still, with what waits for them. */
+  /** Paused processes and their queued events. */
   private readonly paused = new Map<Owner, Event[]>();
   private hashA = 0x811c9dc5;
   private hashB = 0x1b873593;
@@ -49,7 +49,7 @@ export class SimLoop {
     if (!this.dead.has(owner) && !this.paused.has(owner)) this.paused.set(owner, []);
   }
 
-  /** What came due meanwhile runs now, in the order in which it did. */
+  /** Runs the events that became due during the pause, in order. */
   resume(owner: Owner): void {
     const held = this.paused.get(owner);
     if (held === undefined) return;
@@ -65,12 +65,12 @@ export class SimLoop {
     return this.paused.size > 0 && this.paused.has(owner);
   }
 
-  /** For what somebody else's event does to a process that stands still: it happens once that one goes on. */
+  /** Queues an action that another owner's event triggers on a paused process. It runs when the process resumes. */
   hold(owner: Owner, run: () => void): void {
     this.paused.get(owner)?.push({ atMs: this.timeMs, sequence: 0, owner, run });
   }
 
-  /** As `hold`, for what was on its way before all that is held: it happens first, in this order. */
+  /** Like `hold`, but for events that were in flight before the queued ones. They run first, in this order. */
   holdFirst(owner: Owner, runs: readonly (() => void)[]): void {
     const events = runs.map((run) => ({ atMs: this.timeMs, sequence: 0, owner, run }));
     this.paused.get(owner)?.unshift(...events);

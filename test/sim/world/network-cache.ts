@@ -48,7 +48,7 @@ function frame(kind: number, payload: Uint8Array): Uint8Array {
   return w.take();
 }
 
-/** Frames out of pieces, one at a time, so that a side that paused in between gets no more. */
+/** Reassembles frames one at a time, so that a side that pauses in between receives no more. */
 class Frames {
   private rest: Uint8Array = EMPTY_BYTES;
 
@@ -108,7 +108,7 @@ class ServerCall implements MessageStream, StreamHandler {
     return this.stream.write(message);
   }
 
-  /** Without `opened`, which goes first and is none of the handler's. */
+  /** Excludes the `opened` frame, which is sent first and doesn't come from the handler. */
   bufferedBytes(): number {
     return Math.min(this.stream.bufferedBytes(), this.writtenBytes);
   }
@@ -153,7 +153,7 @@ class ServerCall implements MessageStream, StreamHandler {
   }
 }
 
-/** Takes the calls that come to a node; `done` as listeners tell it. */
+/** Accepts a node's incoming calls. `done` is called as for any listener. */
 export function listenForCache(
   world: SimStreamWorld,
   owner: Owner,

@@ -128,7 +128,7 @@ export class SimControl implements RpcServer, ControlClient {
     });
   }
 
-  /** Nobody waits for its answer any more. */
+  /** No caller waits for the repeated call's response. */
   private repeatOf<M extends ControlMethod>(
     address: string,
     method: M,
@@ -146,7 +146,7 @@ export class SimControl implements RpcServer, ControlClient {
     return found.find((listener) => listener instanceof ControlListener) ?? null;
   }
 
-  /** Whether this way of a call gets lost. */
+  /** Whether this direction of a call is lost. */
   private draw(address: string): boolean {
     const there = this.listenerAt(address);
     const cut =

@@ -1,4 +1,4 @@
-/** Simulated HTTP: one question, one answer, after a delay each. */
+/** Simulated HTTP: one request and one response, each after a delay. */
 import type { Prng } from '../../../src/base/index.js';
 import type { CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../../src/ports/index.js';
 import { WORLD, type Owner } from './loop.js';

@@ -1,13 +1,13 @@
 /**
- * Simulated peer links. A link is one duplex connection per pair of nodes and channel, opened by whoever sends first,
- * after the same handshake as in production.
+ * Simulated peer links. A link is one duplex connection per node pair and channel. The first sender opens it, with the
+ * same handshake as in production.
  *
- *   raft            every frame on its own: delayed, lost, duplicated, overtaken
- *   forward, bulk   in order, exactly once, until the link breaks; what is under way then is lost
+ * - `raft`: each frame can independently be delayed, lost, duplicated or reordered.
+ * - `forward` and `bulk`: frames arrive in order and exactly once until the link breaks, which drops those in flight.
  *
- * A link breaks by a cut, a crash, `stop`, a random reset or a newer life of a peer. Each side learns of it in its own
- * time: until then its sends are accepted and go nowhere, as with a dead TCP connection. Frames are poisoned after
- * delivery, so that whoever keeps a view notices.
+ * A partition, a crash, `stop`, a random reset or a peer's restart breaks a link. Each side detects this at a different
+ * time. Until then its sends are accepted and dropped, as on a dead TCP connection. Frames are poisoned after delivery,
+ * to expose code that keeps a view of them.
  */
 import {
   assert,
@@ -38,7 +38,7 @@ import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 import { joinBytes } from '../../support/pieces.js';
 
-/** As in production: bytes under way per link and direction. */
+/** The limit for bytes in flight per link and direction, as in production. */
 const QUEUE_BYTES_MAX: Record<PeerChannel, number> = {
   raft: 32 * 1024 * 1024,
   forward: 16 * 1024 * 1024,
@@ -46,7 +46,7 @@ const QUEUE_BYTES_MAX: Record<PeerChannel, number> = {
 };
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
-/** As in production: heard within this, a start of a node still runs. */
+/** As in production, a node's process counts as alive if it sent something within this time. */
 const SPEAKS_MS = 1500;
 const POISON = 0xee;
 
@@ -55,10 +55,10 @@ class Direction {
   /** When the last frame sent in order arrives; the next one does not arrive before. */
   lastAtMs = 0;
   queuedBytes = 0;
-  /** A send was refused: the sender is told when there is room. */
+  /** A send was rejected, so the sender is notified when there is capacity. */
   refused = false;
   heardAtMs = 0;
-  /** How long the sender has stood still. */
+  /** How long the sender has been paused. */
   silentMs = 0;
 
   constructor(
@@ -75,7 +75,7 @@ class Connection {
   constructor(
     readonly dialler: End,
     readonly listener: End,
-    /** Of the diallers's and the listener's life. */
+    /** The boot numbers of the dialer and the listener. */
     readonly boots: ReadonlyMap<End, number>,
   ) {
     this.forth = new Direction(dialler, listener);
@@ -94,15 +94,15 @@ class Connection {
 /** One node's side of a link, whether connected or not. */
 class End {
   connection: Connection | null = null;
-  /** `onLinkUp` was told and `onLinkDown` not yet. */
+  /** `onLinkUp` was called, and `onLinkDown` hasn't been yet. */
   up = false;
   dialling = false;
   wanted = false;
   attempts = 0;
-  /** `onEnded` was told, and the link did not stand since. */
+  /** `onEnded` was called, and the link hasn't been up since. */
   toldEnd = false;
   cancelRetry: (() => void) | null = null;
-  /** Set while the link is broken and this side has not learnt it. */
+  /** Set while the link is broken and this side hasn't detected it. */
   cancelDown: (() => void) | null = null;
 
   constructor(
@@ -141,7 +141,7 @@ export class SimPeerWorld {
     for (const peers of this.all) peers.breakCut();
   }
 
-  /** Whoever waits on a dead connection finds out soon after traffic flows again. */
+  /** A side that waits on a dead connection detects it soon after traffic resumes. */
   onHeal(): void {
     for (const peers of this.all) peers.hurryDowns();
   }
@@ -229,7 +229,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     return true;
   }
 
-  /** As any other frame of the raft channel, so it may even be passed by a later one of its kind. */
+  /** Sent like any other raft frame, so a later large frame may overtake it. */
   sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
     return this.send(to, 'raft', joinBytes([head, body]));
   }
@@ -276,7 +276,7 @@ export class SimPeers implements PeerNetwork, SimListener {
 
   // --- frames ---
 
-  /** A frame that the peer did not send, though whoever sent it got through the handshake in its name. */
+  /** Delivers a frame from an attacker who passed the handshake as this peer. */
   hearForged(from: NodeId, channel: PeerChannel, frame: Uint8Array): void {
     this.wire.loop.schedule(this.owner, 0, () => this.living()?.onFrame(from, channel, frame));
   }
@@ -385,7 +385,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       there &&
       !(this.wire.reaches(this.owner, there.owner) && this.wire.reaches(there.owner, this.owner))
     ) {
-      // A firewall may answer in the place of a node that lives.
+      // A firewall may reject the connection although the node is alive.
       if (this.world.prng.chance(0.2)) this.later(() => this.dialFailed(end, true));
       else this.wire.loop.schedule(this.owner, this.wire.options.dialTimeoutMs, () => this.dialFailed(end));
       return;
@@ -397,10 +397,10 @@ export class SimPeers implements PeerNetwork, SimListener {
   private knock(end: End, address: string, hello: Uint8Array): void {
     const { loop } = this.wire;
     const listener = this.wire.listenerAt(address);
-    // The system takes the connection of a process that stands still; that one answers when it goes on.
+    // The OS accepts connections for a paused process, which responds when it resumes.
     if (listener && loop.isPaused(listener.owner)) {
       loop.hold(listener.owner, () => this.knock(end, address, hello));
-      // It may never go on: a process that is killed while it stands still takes what it held with it.
+      // The process may never resume. If it is killed while paused, its queued events are dropped.
       const { attempts } = end;
       loop.schedule(this.owner, this.wire.options.dialTimeoutMs, () => {
         if (end.dialling && end.attempts === attempts && end.connection === null) this.dialFailed(end);
@@ -409,7 +409,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     else this.later(() => this.dialFailed(end, true));
   }
 
-  /** At the listening side: judges the hello, and opens the link. */
+  /** Validates the hello on the listening side, and opens the link. */
   private answer(dialler: End, bytes: Uint8Array): void {
     if (dialler.connection !== null || dialler.peers.living() === null) {
       dialler.dialling = false; // its other dial, or ours, was faster
@@ -433,7 +433,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     const node = hello.identity.nodeId;
     if (verdict.isNewStart) for (const old of this.endsOf(node)) this.downNow(old);
     const end = this.end(node, hello.channel);
-    this.downNow(end); // a link that only this side still believed in
+    this.downNow(end); // the other side had already dropped this link
     const connection = new Connection(
       dialler,
       end,
@@ -505,7 +505,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     return full * (0.5 + 0.5 * this.world.prng.unit());
   }
 
-  /** What is under way is lost from now on; each side learns it within `withinMs`. */
+  /** Drops everything in flight. Each side detects the break within `withinMs`. */
   private breakLink(connection: Connection, withinMs: number): void {
     if (connection.broken) return;
     connection.broken = true;
@@ -542,7 +542,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     if (end.wanted) this.retry(end, this.backoffMs(end));
   }
 
-  /** Both sides hear each other as long as the link holds. */
+  /** Both sides exchange keepalives while the link is up. */
   private keepAlive(connection: Connection): void {
     const { keepAliveMs } = this.wire.options;
     this.wire.loop.schedule(WORLD, keepAliveMs, () => {
@@ -558,7 +558,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   private keepAliveOneWay(direction: Direction): void {
     const { loop, options } = this.wire;
     const { peers, node, up } = direction.to;
-    // A process that stands still keeps nothing alive, and hears nothing.
+    // A paused process sends no keepalives and receives nothing.
     const isStill = loop.isPaused(direction.from.peers.owner);
     direction.silentMs = isStill ? direction.silentMs + options.keepAliveMs : 0;
     if (isStill || loop.isPaused(peers.owner) || !up) return;

@@ -1,8 +1,8 @@
 /**
- * Simulated client streams: in order, each write cut into pieces at random places, each piece after a delay. A paused
- * side holds back what arrives, so that the writer's `bufferedBytes` grows, as a slow reader makes it. A stream ends
- * by `end` (after what was written arrived), `destroy`, a random reset, or the death of either process. While a side
- * is cut off, everything on its way waits, the news of an end too: TCP would send it again.
+ * Simulated client streams. Data arrives in order, but each write is split at random points and each piece is delayed.
+ * A paused side holds back incoming data, so the writer's `bufferedBytes` grows as it would with a slow reader. A
+ * stream closes on `end` (once all written data has arrived), `destroy`, a random reset, or the death of either
+ * process. While a side is partitioned, everything in flight waits, including a close, because TCP would retransmit it.
  */
 import type { Prng } from '../../../src/base/index.js';
 import {
@@ -15,10 +15,10 @@ import {
 import type { Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 
-/** Past it `write` answers false, as a socket does. */
+/** Above this, `write` returns false, as it does on a socket. */
 const WRITE_MARK_BYTES = 64 * 1024;
 
-/** This share of writes is cut into pieces: enough to find who cannot bear it, and each piece costs a run its time. */
+/** The fraction of writes that are split. This is enough to find framing bugs, and each piece slows the run down. */
 const CUT_CHANCE = 0.25;
 
 class StreamListener implements SimListener {
@@ -66,7 +66,7 @@ export class SimStreamWorld {
       if (client.closed) return;
       const listener = this.wire.listenerAt(address);
       const there = listener instanceof StreamListener && !this.wire.loop.isDead(listener.owner);
-      // Where nobody listens the answer comes at once; where nothing gets through, there is none.
+      // A connection to an address without a listener fails immediately. An unreachable address gives no response.
       if (!this.wire.reaches(owner, there ? listener.owner : owner)) return;
       if (there) this.accept(client, listener);
       else client.close();
@@ -86,7 +86,7 @@ export class SimStreamWorld {
     });
   }
 
-  /** A client is no longer cut off: some of its streams broke, on the others goes on what waited. */
+  /** Ends a client's partition. Some of its streams break, and the others deliver their queued data. */
   onShow(client: Owner, breakChance: number): void {
     for (const stream of [...this.open]) {
       if (stream.owner === client && this.prng.chance(breakChance)) stream.breakBoth();
@@ -94,7 +94,7 @@ export class SimStreamWorld {
     const { stuck } = this;
     const { loop } = this.wire;
     this.stuck = [];
-    /** What arrived at a process before it stood still comes before what is held for it since. */
+    /** Data that arrived before a process was paused goes ahead of data queued since. */
     const held = new Map<Owner, (() => void)[]>();
     for (const arrival of stuck) {
       const { from, to, run } = arrival;
@@ -146,7 +146,7 @@ class SimStream implements ByteStream {
   private ending = false;
   private wantsDrain = false;
   private buffered = 0;
-  /** When the last piece under way arrives. */
+  /** When the last piece in flight arrives. */
   private lastAtMs = 0;
   /** Written before the other side was there. */
   private early: Uint8Array[] = [];
@@ -205,7 +205,7 @@ class SimStream implements ByteStream {
     this.peer?.close();
   }
 
-  /** The process is gone: nothing is told here, the other side sees the stream close. */
+  /** The process is gone. This side gets no callback, and the other side sees the stream close. */
   vanish(): void {
     this.closed = true;
     this.world.forget(this);
@@ -256,7 +256,7 @@ class SimStream implements ByteStream {
         loop.schedule(this.owner, this.world.delay(), () => this.close());
         return;
       }
-      // What a process sent before it closed or died does not always arrive: here it never does.
+      // Data that a process sent before it closed or died may be lost. Here it always is.
       if (this.closed || peer.closed) return;
       if (peer.paused || peer.held.length > 0) peer.held.push(piece);
       else this.arrive(peer, piece);

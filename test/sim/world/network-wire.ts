@@ -3,9 +3,12 @@ import type { NodeId, Prng } from '../../../src/base/index.js';
 import type { Owner, SimLoop } from './loop.js';
 
 export interface SimNetworkOptions {
-  /** Shortest and longest way of a frame, a stream's piece, a control call. */
+  /** The minimum and maximum delay of a frame, a stream piece or a control call. */
   readonly delayMs: readonly [number, number];
-  /** Chance that a raft frame is lost. Raft frames only: what TCP itself would not do is done to the channel that must bear it. */
+  /**
+   * The chance that a raft frame is lost. TCP wouldn't drop frames, so this applies only to the channel that must
+   * tolerate it.
+   */
   readonly loss: number;
   readonly duplicate: number;
   /** Chance that a raft frame may overtake, and be overtaken; it then takes up to `reorderMs` longer. */
@@ -20,7 +23,7 @@ export interface SimNetworkOptions {
   /** A client's bytes are cut into at most this many pieces for each write. */
   readonly piecesMax: number;
   readonly keepAliveMs: number;
-  /** How long a silent link is believed in. */
+  /** How long a silent link is considered up. */
   readonly idleMs: number;
   readonly dialTimeoutMs: number;
 }
@@ -54,7 +57,7 @@ export class SimNetworkCounters {
   linksUp = 0;
   linksBroken = 0;
   handshakesRefused = 0;
-  /** Frames of a life of a node that had ended. */
+  /** Frames from a node process that has exited. */
   framesStale = 0;
   streamsOpened = 0;
   streamsReset = 0;
@@ -64,12 +67,12 @@ export class SimNetworkCounters {
   heals = 0;
 }
 
-/** What kinds of traffic see of the network. */
+/** The network interface that each kind of traffic uses. */
 export interface SimWire {
   readonly loop: SimLoop;
   readonly options: SimNetworkOptions;
   readonly counters: SimNetworkCounters;
-  /** What brings a copy of each raft frame and each of the coordinator's orders once more; null: nobody collects them. */
+  /** Callbacks that each redeliver a raft frame or a coordinator order. Null if they aren't being collected. */
   readonly repeats: (() => void)[] | null;
   /** Whether what this owner sends reaches that one. */
   reaches(from: Owner, to: Owner): boolean;
@@ -79,7 +82,7 @@ export interface SimWire {
   bind(address: string, listener: SimListener): string | null;
   release(address: string): void;
   listenerAt(address: string): SimListener | undefined;
-  /** Tells which node an owner turned out to be. */
+  /** Records which node an owner belongs to. */
   setNode(owner: Owner, node: NodeId): void;
 }
 
@@ -88,7 +91,7 @@ export interface SimListener {
   readonly kind: 'peer' | 'stream' | 'control' | 'http';
 }
 
-/** An address in use, as the real adapters tell it. */
+/** The address-in-use error, as the real adapters report it. */
 export function addressInUse(address: string): Error {
   return Object.assign(new Error(`listen EADDRINUSE: address already in use ${address}`), {
     code: 'EADDRINUSE',

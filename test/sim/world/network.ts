@@ -41,10 +41,12 @@ export { SimNetworkCounters, type SimNetworkOptions, type SimQuality } from './n
 const FIRST_FREE_PORT = 20_000;
 
 export class SimNetwork implements SimWire {
-  /** As they are now: the run's own, or those of `setQuality`. */
+  /** The current options: the run's own, or those from `setQuality`. */
   options: SimNetworkOptions;
   readonly counters = new SimNetworkCounters();
-  /** Set by a test that has messages arrive long after their time: it calls these when it likes, as often as it likes. */
+  /**
+   * A test sets this to collect callbacks that redeliver old messages, and can call them at any time and repeatedly.
+   */
   repeats: (() => void)[] | null = null;
   private readonly listeners = new Map<string, SimListener>();
   private readonly nodes = new Map<Owner, NodeId>();
@@ -81,8 +83,8 @@ export class SimNetwork implements SimWire {
   }
 
   /**
-   * A client's connection. Usable at once: bytes written before it is accepted follow when it is. `onClose` comes when
-   * nobody listens there, too.
+   * Opens a client connection. It is usable immediately, and early writes are sent once it is accepted. `onClose` is
+   * also called if nothing listens at the address.
    */
   connectStream(owner: Owner, address: string, handler: StreamHandler): ByteStream {
     return this.streamWorld.connect(owner, address, handler);
@@ -97,7 +99,7 @@ export class SimNetwork implements SimWire {
     return { server: control, nodeCalls: control.nodeCalls, client: control };
   }
 
-  /** The SDK's way to the nodes, for one client. `resolve` knows where its names lead at the moment. */
+  /** One SDK client's transport. `resolve` maps a name to its current address. */
   cacheTransport(owner: Owner, resolve = (address: string): string => address): ClientTransport {
     return new SimCacheTransport(this.streamWorld, owner, resolve);
   }
@@ -124,7 +126,7 @@ export class SimNetwork implements SimWire {
     this.afterCut();
   }
 
-  /** Nothing passes from one to the other; back it does (which breaks connections all the same). */
+  /** Blocks traffic in one direction only, which still breaks connections. */
   cutOneWay(from: NodeId, to: NodeId): void {
     this.addCut(from, to);
     this.afterCut();
@@ -163,8 +165,8 @@ export class SimNetwork implements SimWire {
   }
 
   /**
-   * Cuts a client off: nothing passes either way, and nobody is told. What is on its way waits, as TCP would send it
-   * again; `breakChance` of its streams do not live to see the end of the cut.
+   * Silently partitions a client in both directions. Data in flight waits, because TCP would retransmit it. Each stream
+   * breaks with probability `breakChance` before the partition ends.
    */
   hideClient(owner: Owner): void {
     this.hidden.add(owner);

@@ -1,7 +1,6 @@
 /**
- * A node's view of time, chance and paper: clock, timers, entropy and logger over the loop. Each node has clocks of
- * its own, wrong by an offset and a rate that outlive its crashes, as a machine's clock does. The true time is the
- * loop's, and no node ever sees it.
+ * A node's clock, timers, entropy and logger, built on the loop. Each node has its own clocks, with an offset and a
+ * rate error that survive crashes, as on a real machine. No node ever sees the loop's true time.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { Clock, Compressor, Entropy, LogFields, Logger, Timers } from '../../../src/ports/index.js';
@@ -36,7 +35,7 @@ export class NodeClock implements Clock {
     return this.monoRate;
   }
 
-  /** The monotonic clock drifts from now on: it runs at this rate, without a jump. 0: its own again. */
+  /** Makes the monotonic clock run at this rate from now on, without a jump. 0 restores its own rate. */
   setRate(rate: number): void {
     this.fromMonoMs = this.monoMs();
     this.fromMs = this.loop.now();
@@ -141,7 +140,7 @@ function describeFields(fields: LogFields): string {
   });
 }
 
-/** Frames that are their own content: the real codec has tests of its own, and would take most of a run's time. */
+/** Doesn't compress. The real codec has its own tests, and would take most of a run's time. */
 export const plainCompressor: Compressor = {
   compress: (plain) => plain.slice(),
   decompress: (packed, plainBytes) => {

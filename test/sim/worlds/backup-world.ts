@@ -48,7 +48,7 @@ export class BackupWorld extends DoctorWorld {
     return { cuts, err };
   }
 
-  /** The command reaches neither the cluster nor the target after so many steps. False: it ended before. */
+  /** Cuts the command off from the cluster and the target after `steps` steps. Returns false if it finished first. */
   async kill(words: string, steps: number): Promise<boolean> {
     let left = steps;
     const step = (): void => {

@@ -1,4 +1,4 @@
-/** A world whose commands are called one after the other, and which reads the figures of its nodes as a scrape would. */
+/** A world that runs commands one at a time, and reads its nodes' metrics as a scrape would. */
 import { Counter, type MetricFamily, slotOfKey } from '../../../src/base/index.js';
 import { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
@@ -32,7 +32,7 @@ export class CountingWorld extends PlainWorld {
     this.until('answered', 5000, () => (this.answers === wanted ? null : 'no answer'));
   }
 
-  /** Counters, and how often histograms were told something, of all nodes together. */
+  /** Counter values and histogram counts, summed across all nodes. */
   figures(): Figures {
     const figures: Record<string, number> = {};
     for (const { name, cells } of this.families()) {
@@ -54,13 +54,13 @@ export class CountingWorld extends PlainWorld {
     return gauges;
   }
 
-  /** Sum of what the histograms of all nodes were told. */
+  /** The sum of a histogram's observations across all nodes. */
   sumOf(histogram: string): number {
     const cells = this.families().flatMap(({ name, cells }) => (name === histogram ? cells : []));
     return cells.reduce((sum, { cell }) => sum + (cell instanceof Counter ? 0 : cell.sum), 0);
   }
 
-  /** What has risen since, by how much. That quiet groups stop their clocks is no part of the work. */
+  /** The increase of each metric since `before`. Groups that quiesce don't count as work. */
   risenSince(before: Figures): Figures {
     const rows = Object.entries(this.figures()).map(
       ([name, now]) => [name, now - (before[name] ?? 0)] as const,

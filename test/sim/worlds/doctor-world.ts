@@ -1,6 +1,6 @@
 /**
- * A cluster in simulated time, and an administrator who types `quorate doctor` and the commands that it gives, as they stand. It
- * is the real command line: only its network, its clock and its pages are the simulator's.
+ * A simulated cluster, and an operator who runs `quorate doctor` and its suggested commands verbatim. This uses the
+ * real CLI, with only its network, clock and metrics pages simulated.
  */
 import { authorizationOf } from '../../../src/adapters/grpc/channels.js';
 import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
@@ -26,36 +26,36 @@ export class DoctorWorld extends PlainWorld {
   readonly accepted = new Set<FindingKind>(['users_none', 'tls_off']);
   /** What `quorate recover-meta` does to a directory. */
   recoverMeta: CliDeps['recoverMeta'] = () => Promise.reject(new Error('no test of this asks for it'));
-  /** What a test changes of the command line's outside. */
+  /** Overrides for the CLI's dependencies. */
   deps: Partial<CliDeps> = {};
   tty: Partial<CliDeps['tty']> = {};
   /** Called before each call of the command line. It may throw. */
   beforeCall: (method: ControlMethod, address: string, request: object) => void = () => undefined;
-  /** What the command line waits for, and how much of that came. */
+  /** How many results the CLI is waiting for, and how many have arrived. */
   private waiting = 0;
   private came = 0;
   private readonly outside = this.network.control(this.loop.owner()).client;
 
-  /** Founded, with leaders where they belong, and nothing to find. */
+  /** A new cluster with balanced leaders and no findings. */
   static async settled(
     shards: number,
     seed: number,
     options: ConstructorParameters<typeof PlainWorld>[2] = {},
   ): Promise<DoctorWorld> {
     const world = new DoctorWorld(shards, seed, options);
-    // A node that was removed ends for that. Its machine comes back with an empty disk, as a new one.
+    // A removed node exits. Its machine returns as a new node with an empty disk.
     world.cluster.wasRemoved = () => true;
     world.run(REST_MS);
     await world.untilGone();
     return world;
   }
 
-  /** Of three, as most worlds here have. */
+  /** The machines of a three-node cluster, which most tests use. */
   get three(): readonly [Machine, Machine, Machine] {
     return this.cluster.machines as unknown as [Machine, Machine, Machine];
   }
 
-  /** With what is changed of its settings. */
+  /** Restarts the node with these setting changes. */
   restart(machine: Machine, changes: Partial<NodeSettings> = {}): void {
     this.cluster.crash(machine, 'kill');
     Object.assign(machine.settings, changes);
@@ -105,7 +105,7 @@ export class DoctorWorld extends PlainWorld {
     return JSON.parse(out) as T;
   }
 
-  /** What `quorate doctor` finds, asked at the nodes that are up; null: none answers yet. */
+  /** Runs `quorate doctor` against the running nodes. Returns null if none responds yet. */
   async examine(): Promise<readonly Finding[] | null> {
     const up = this.cluster.machines.filter(({ life }) => life !== null).map(({ settings }) => settings.grpc);
     const { out } = await this.type(`quorate doctor --json --endpoint ${up.join(',')}`);
@@ -118,19 +118,19 @@ export class DoctorWorld extends PlainWorld {
     return ((await this.examine()) ?? []).flatMap(({ commands }) => commands).join('\n');
   }
 
-  /** Asks until there is such a finding. */
+  /** Polls until this finding appears. */
   async find(kind: FindingKind, everyMs = LOOK_MS): Promise<Finding> {
     return this.askUntil(kind, everyMs, (findings) => findings.find((finding) => finding.kind === kind));
   }
 
-  /** Asks until there is none of them any more, or until nothing is found at all. */
+  /** Polls until these findings are gone or, if none are given, until there are no findings. */
   async untilGone(...kinds: readonly FindingKind[]): Promise<void> {
     const isGone = (findings: readonly Finding[]): true | undefined =>
       findings.every(({ kind }) => kinds.length > 0 && !kinds.includes(kind)) ? true : undefined;
     await this.askUntil(`gone: ${kinds.join()}`, LOOK_MS, isGone);
   }
 
-  /** Types the commands of a finding as they stand. */
+  /** Runs a finding's commands verbatim. */
   async follow({ commands }: Finding): Promise<void> {
     if (commands.length === 0) throw new Error('there is nothing to type');
     for (const command of commands) {

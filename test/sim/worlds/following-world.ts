@@ -1,4 +1,4 @@
-/** Two simulated clusters in the same time, and the real command line, which makes one of them follow the other. */
+/** Two simulated clusters that share one clock, and the real CLI, which makes one follow the other. */
 import type { CliDeps } from '../../../src/cli/index.js';
 import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
 import type { ControlClient } from '../../../src/ports/index.js';
@@ -13,7 +13,7 @@ export interface SimulatedCommand {
   readonly ended: Promise<RanCommand>;
   /** Its standard error so far. */
   readonly notes: string[];
-  /** As `kill -9`: nothing of it runs any more, and what it has sent stays under way. */
+  /** Stops the command like `kill -9`. Requests that it already sent stay in flight. */
   kill(): void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Frames for a node that no Quorate node sends: noise, frames that were really sent with some bytes changed, and well-formed ones
- * with ids of the cluster and numbers that are near the truth, or at the end of their range.
+ * Generates frames that no Quorate node would send: random bytes, real frames with some bytes changed, and well-formed
+ * frames with the cluster's ids and numbers that are nearly correct or extreme.
  */
 import { ByteWriter, type Prng } from '../../../src/base/index.js';
 import {
@@ -23,7 +23,7 @@ export interface ForgedFrame {
 const KEPT_MAX = 400;
 const LAST_ID = 2 ** 32 - 1;
 const LAST = Number.MAX_SAFE_INTEGER;
-/** What overwrites a number of a real frame: none, the last id, the last number, a leap. */
+/** Values that overwrite a number in a real frame: zero, the maximum id, the maximum number, and a large jump. */
 const NUMBERS = [
   [0, 0, 0, 0, 0, 0, 0, 0],
   [255, 255, 255, 255],
@@ -32,7 +32,7 @@ const NUMBERS = [
 ];
 
 export class FrameForger {
-  /** Some of those that the nodes sent. */
+  /** A sample of the frames that the nodes sent. */
   private readonly sent: ForgedFrame[] = [];
   private readonly w = new ByteWriter(256);
 
@@ -68,7 +68,7 @@ export class FrameForger {
     return this.prng.pick([1, 2, 3, 1, 2, 3, this.prng.below(9), LAST_ID]);
   }
 
-  /** With the version and kind of a real frame, so that it is read further than that. */
+  /** Uses a real frame's version and kind, so that parsing gets past the header. */
   private noise(): ForgedFrame {
     const { prng } = this;
     const bytes = Uint8Array.from({ length: prng.below(200) }, () => prng.below(256));
@@ -98,7 +98,7 @@ export class FrameForger {
     const type = prng.pick(MESSAGE_TYPES);
     const drawn = Object.entries(makeMessage(type)).map(([name, value]): [string, unknown] => {
       if (name === 'from' || name === 'to') return [name, this.id()];
-      // Mostly one that is heard.
+      // Usually use a value that the receiver accepts.
       if (name === 'configurationVersion' && prng.chance(0.5)) return [name, 1];
       if (typeof value === 'number') return [name, this.number()];
       return [name, typeof value === 'boolean' ? prng.chance(0.5) : value];

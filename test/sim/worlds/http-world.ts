@@ -43,7 +43,7 @@ export class HttpCall {
   }
 }
 
-/** What the nodes of one world have of their outside. */
+/** The external dependencies of one world's nodes. */
 class Outside {
   readonly handlers = new Map<string, Parameters<HttpListeners['listen']>[1]>();
   /** Calls between nodes. */

@@ -73,7 +73,7 @@ export class MemoryWorld extends DoctorWorld {
   }
 
   private observerOf(machine: Machine): ReplicaObserver {
-    // The node tells its first map before its status knows the cluster; nothing is checked then.
+    // The node reports its first map before its status has the cluster id. Nothing is checked at that point.
     let own: SafetyCheckers | undefined;
     const checkers = (): SafetyCheckers | undefined => {
       const clusterId = own === undefined ? (machine.life?.node.status().clusterId ?? '') : '';

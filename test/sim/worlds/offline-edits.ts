@@ -34,7 +34,7 @@ export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false
   return outcome;
 }
 
-/** As if its disk had lost writes of one group: found out at the next start. */
+/** Simulates lost writes in one group, which the node detects at its next start. */
 export function makeSuspect(world: PlainWorld, machine: Machine, group: number): void {
   editLog(world, machine, (store) => store.saveSuspect(group, 'a test says so'));
 }

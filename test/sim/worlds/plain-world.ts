@@ -40,9 +40,9 @@ export class PlainWorld {
       readonly checkpointEntries?: number;
       readonly requestTimeoutMs?: number;
       readonly feed?: ClusterOptions['feed'];
-      /** Another build than the present one, or several. */
+      /** Runs one or more builds other than the current one. */
       readonly createNode?: CreateSimNode;
-      /** The nodes are started, and a test goes on from there. */
+      /** Starts the nodes, but leaves creating the cluster to the test. */
       readonly isUnfounded?: boolean;
     } = {},
   ) {
@@ -106,17 +106,17 @@ export class PlainWorld {
     return machine;
   }
 
-  /** One writer a machine, each with a key of its own. */
+  /** Starts one writer per machine, each with its own key. */
   write(): void {
     this.cluster.addresses.forEach((_, i) => this.writeTo(i, `key-${i}`));
   }
 
-  /** One more, at the machine of this place. */
+  /** Adds a writer on the machine at index `place`. */
   writeTo(place: number, key: string): void {
     this.writers.push(new IncrementingWriter(this, this.cluster.addresses[place] ?? '', key));
   }
 
-  /** As the coordinator tells it, asked at any machine; null while there is none. */
+  /** The coordinator's view of the cluster, queried through any machine. Null while there is no coordinator. */
   look(): ClusterResponse | null {
     let told: ClusterResponse | null = null;
     const machine = this.cluster.machines.find(({ life }) => life !== null);
@@ -126,7 +126,7 @@ export class PlainWorld {
     return told;
   }
 
-  /** The answer, or what was refused, in words. */
+  /** Returns the response, or the rejection message. */
   manage(wish: AdminRequest, isDryRun = false): ManageResponse | string {
     let answer: ManageResponse | string = 'no answer';
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
@@ -138,7 +138,9 @@ export class PlainWorld {
     return answer;
   }
 
-  /** As group 0 has decided it by now, whether or not anybody was told; null: it has no such plan. */
+  /**
+   * The plan as the meta group has committed it, even if no node has reported it yet. Null if there is no such plan.
+   */
   plan(id: number): Plan | null {
     return this.checkers.truth.state?.plans.find((plan) => plan.id === id) ?? null;
   }
@@ -187,7 +189,7 @@ export class PlainWorld {
     return must(handOver, 'hand-over').target;
   }
 
-  /** Event by event, so that what a test does next comes right after the one that brought this about. */
+  /** Runs one event at a time, so that the test continues right after the event that met the condition. */
   stepUntil(what: string, msMax: number, isThere: () => boolean): void {
     const endMs = this.loop.now() + msMax;
     while (!isThere()) if (!this.loop.step(endMs)) throw new Error(`${what}: not within ${msMax} ms`);
@@ -201,7 +203,7 @@ export class PlainWorld {
     this.run(200);
   }
 
-  /** Until no plan runs and every shard has its voters; gives the cluster then. */
+  /** Runs until no plan is active and every shard has its voters, and returns the cluster's state. */
   settle(isRight: (cluster: ClusterResponse) => boolean): ClusterResponse {
     let last: ClusterResponse | null = null;
     this.until('settled', SETTLED_MS, () => {
@@ -270,7 +272,7 @@ export class PlainWorld {
     return this.ask(['DBSIZE'], ['MGET', ...keys]).join('\n');
   }
 
-  /** The answer to a command that has a number for an answer. */
+  /** Returns a command's integer reply. */
   number(...command: string[]): number {
     return (JSON.parse(this.ask(command)[0] ?? '') as { value: number }).value;
   }

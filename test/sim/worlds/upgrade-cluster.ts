@@ -13,7 +13,7 @@ import type { CreateSimNode } from '../world/cluster.js';
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
 const FINISH_EVERY_MS = 300;
-/** Of one life: who asks for ever keeps group 0 awake for ever. */
+/** The limit per life, because endless requests would keep the meta group from quiescing. */
 const ASKS_MAX = 40;
 const CALL_MS = 1000;
 
@@ -28,7 +28,7 @@ const FAULTS: readonly FaultKind[] = [
 
 export class Upgrade {
   private readonly lives = new Map<string, number>();
-  /** Of older and newer builds. */
+  /** State machines of both older and newer builds. */
   readonly kvs: { readonly kv: Kv; readonly isNewer: boolean }[] = [];
   refusals = 0;
   finishes = 0;
@@ -72,7 +72,7 @@ export class Upgrade {
     });
   };
 
-  /** A run of it; what failed, or null. */
+  /** Runs the scenario. Returns the failure, or null. */
   run(options: Pick<RunOptions, 'seed' | 'steps' | 'createEngine'>): string | null {
     return runSimulation({
       ...options,

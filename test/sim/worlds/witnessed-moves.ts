@@ -1,6 +1,6 @@
 /**
- * Moves of one shard while witnesses write and read one of its keys at every node, in simulated time: an INCR that was answered is
- * never answered again, and no read is older than what was answered before it.
+ * Moves one shard while witnesses write and read one of its keys at every node. No two INCRs may return the same value,
+ * and no read may be older than an earlier reply.
  */
 import { expect } from 'vitest';
 import type { ReplicaStatus } from '../../../src/node/api.js';
@@ -22,7 +22,7 @@ export class Witnesses {
   readonly counted: number[] = [];
   readonly stale: string[] = [];
   readonly errors: string[] = [];
-  /** The longest time without an answer to an INCR, whoever asked. */
+  /** The longest time in which no witness got a reply to an INCR. */
   longestSilenceMs = 0;
   private readonly streams: ByteStream[] = [];
   private highest = 0;
@@ -80,7 +80,7 @@ export class Witnesses {
     expect(this.stale).toEqual([]);
     expect(new Set(this.counted).size).toBe(this.counted.length);
     expect(this.counted.length).toBeGreaterThan(countMin);
-    // Counted, and not answered: no more than was told to be unknown.
+    // Increments that were applied without a reply must not exceed those reported as unknown.
     const unknown = this.errors.filter((error) => error.startsWith('OUTCOMEUNKNOWN')).length;
     expect(this.highest - this.counted.length).toBeLessThanOrEqual(unknown + SHARDS + 1);
   }
@@ -108,7 +108,7 @@ export function endsOf(world: PlainWorld, isFromLeader = true): Ends {
   return { from, to };
 }
 
-/** Asks for a plan, and tells its id at the moment at which the answer comes. */
+/** Requests a plan, and returns its id as soon as the response arrives. */
 export function begin(world: PlainWorld, wish: AdminRequest): number {
   let id = 0;
   const request = { ...wish, dryRun: false, forwarded: false };
@@ -133,7 +133,7 @@ export function holdersOf(cluster: ClusterResponse): number[] {
   return replicas.map(({ node }) => node).sort((a, b) => a - b);
 }
 
-/** Gives the shard so much that its log no longer has it all: a newcomer needs a checkpoint. */
+/** Writes enough to truncate the shard's log, so that a new replica needs a checkpoint. */
 export function fill(world: PlainWorld): ShardKeys {
   const keys = new ShardKeys(world, KEYS, VALUE_BYTES);
   const hasAll = ({ group, firstIndex }: ReplicaStatus): boolean => group === GROUP && firstIndex === 1;
