@@ -1,6 +1,6 @@
 /**
- * A child process of the mutation check, inside a copy of the source: plays seeds in one arena and prints a JSON line
- * for each. Ends after the first that a checker caught; with `all`, after the last.
+ * A child process of the mutation check, which runs inside a copy of the source. It runs seeds in one arena and prints
+ * a JSON line for each. It exits after the first seed that a checker catches, or after the last seed if `all` is set.
  */
 import type { ArenaOptions } from './mutant.js';
 import { judgeNodeRun, judgeThrown, type Catch } from './verdict.js';
@@ -8,7 +8,7 @@ import { judgeNodeRun, judgeThrown, type Catch } from './verdict.js';
 export interface Attempt {
   readonly arena: ArenaOptions;
   readonly seeds: readonly number[];
-  /** Play all of them, whatever is caught. */
+  /** Run all seeds, even after a catch. */
   readonly all: boolean;
 }
 
@@ -26,7 +26,7 @@ const FAILURE_SHOWN_MAX = 200;
 
 type Play = (seed: number) => Played | Promise<Played>;
 
-/** Only what the arena needs is loaded: most of them need little of the tree, and loading takes longer than a run. */
+/** Loads only what the arena needs, because most arenas need little and loading takes longer than a run. */
 async function open(arena: ArenaOptions): Promise<Play> {
   switch (arena.kind) {
     case 'node': {

@@ -1,4 +1,4 @@
-/** Rules about replicas that were removed, each broken in one place: what a late message or a restart must not bring back. */
+/** Mutants that each break one rule about removed replicas, which a late message or a restart must not bring back. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const BIRTHS: ArenaOptions = { kind: 'births' };

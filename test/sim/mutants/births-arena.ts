@@ -1,8 +1,8 @@
 /**
- * Replicas of one group on one node: leaders speak to new ones and, late, to old ones; some are said to be removed, by
- * right or by mistake; the node restarts. The rules of births and the log store are the shipped ones; hosts and replicas are
- * stand-ins, since all that counts is who is born and who goes. An id that was removed is never born again, and nobody
- * goes whom group 0 has as a member.
+ * Tests the creation and removal of one group's replicas on one node. Leaders send messages to new replicas and late
+ * messages to old ones, replicas are correctly or wrongly reported as removed, and the node restarts. The creation
+ * rules and the log store are real, while hosts and replicas are stubs. A removed id must never be created again, and a
+ * replica that the meta group lists as a member must never be deleted.
  */
 import { Counter, must, Prng, type ReplicaId } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
@@ -19,7 +19,7 @@ const LIVES = 5;
 const STEPS = 40;
 const POLL_MS = 1500;
 
-/** A replica was born, or went, that must not. */
+/** A replica was wrongly created or deleted. */
 export class BirthViolation extends Error {
   override readonly name = 'BirthViolation';
 
@@ -39,11 +39,14 @@ interface StandIn {
   readonly raft: { readonly role: string };
 }
 
-/** The group as group 0 knows it: its members elsewhere come and go, the one here changes its id now and then. */
+/**
+ * The meta group's view of the group. Members on other nodes join and leave, and the local member sometimes gets a new
+ * id.
+ */
 interface Members {
   version: number;
   highestId: ReplicaId;
-  /** Of the member on this node; 0: none. */
+  /** The id of the member on this node, or 0 if there is none. */
   here: ReplicaId;
 }
 
@@ -51,7 +54,7 @@ export function runBirthsArena(seed: number): void {
   const prng = new Prng(seed);
   const world = new StorageWorld(seed);
   const members: Members = { version: 1, highestId: 3, here: 3 };
-  /** Durably: what a crash can't take back. */
+  /** Durably removed, so a crash can't undo it. */
   let removedForEver = 0;
   let store = world.open();
   for (let life = 0; life < LIVES; life++) {
@@ -64,7 +67,7 @@ export function runBirthsArena(seed: number): void {
 
 class Node {
   removedForEver: ReplicaId;
-  /** By this life, durably or not. */
+  /** Removed since the last start, whether durably or not. */
   private removed: ReplicaId;
   private replica: StandIn | null = null;
   private readonly lifecycle: Lifecycle;
@@ -118,7 +121,7 @@ class Node {
         break;
       case 1:
       case 2: {
-        // A leader, of now or of long ago.
+        // A current or long-deposed leader.
         const to = prng.chance(0.5) ? members.here : prng.between(1, members.highestId);
         const configurationVersion = prng.between(1, members.version);
         const type = prng.pick(['append', 'heartbeat'] as const);
@@ -127,7 +130,7 @@ class Node {
         break;
       }
       case 3:
-        // By right or by mistake.
+        // The report may be correct or wrong.
         if (this.replica !== null)
           lifecycle.onRemoved(this.replica as unknown as Replica, prng.between(1, members.version));
         break;

@@ -1,7 +1,7 @@
-/** Rules of who owns what, each broken in one place: versions of the shard map, and what nobody needs any more. */
+/** Mutants that each break one ownership rule, about shard map versions or orphan cleanup. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
-/** Replicas move all the time, and nodes come back that slept through it. */
+/** Replicas move constantly, and nodes that missed the moves come back. */
 const MOVING: ArenaOptions = {
   kind: 'node',
   faults: ['administer', 'administer', 'membership', 'crash'],

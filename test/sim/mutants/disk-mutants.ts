@@ -1,4 +1,4 @@
-/** Rules of the log store, each broken in one place: what a crash or a lying disk must not get past. */
+/** Mutants that each break one of the log store's protections against crashes and lying disks. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const DISK: ArenaOptions = { kind: 'disk' };

@@ -1,4 +1,7 @@
-/** Rules of a group's replicas on their hosts, each broken in one place: replies, reads, expiry, and who wakes whom. */
+/**
+ * Mutants that each break one rule for a group's replicas on their hosts: replies, reads, expiry, and waking from
+ * quiescence.
+ */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const CONFLICTS: ArenaOptions = { kind: 'group', profile: 'conflicts' };

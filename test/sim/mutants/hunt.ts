@@ -1,6 +1,7 @@
 /**
- * Plays a tree's seeds in child processes until a checker catches one, or seeds or time are over. A child that says
- * nothing for a while hangs in its seed: it is ended, and another goes on with the next one. A hang is no catch.
+ * Runs a tree's seeds in child processes until a checker catches one, or the seeds or time run out. A child that prints
+ * nothing for a while is considered hung. It is killed, and a new child continues with the next seed. A hang doesn't
+ * count as a catch.
  */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
@@ -24,9 +25,9 @@ export interface HuntResult {
   readonly caught: (Catch & { readonly seed: number }) | null;
   readonly played: number;
   readonly seconds: number;
-  /** Runs that failed without a checker's word: assertions, crashes, hangs. */
+  /** Runs that failed without a checker's verdict: assertions, crashes and hangs. */
   readonly uncaught: number;
-  /** One of them, to tell what it was. */
+  /** An example of such a failure. */
   readonly lastUncaught: string | null;
 }
 
@@ -50,7 +51,7 @@ export async function hunt(tree: string, options: HuntOptions): Promise<HuntResu
       }
     });
     if (why === null) continue;
-    // What it was at when it ended is skipped.
+    // Skip the seed that the child was running when it exited.
     const seed = left.shift();
     if (performance.now() >= endMs) break;
     uncaught++;
@@ -60,7 +61,7 @@ export async function hunt(tree: string, options: HuntOptions): Promise<HuntResu
   return { caught, played, seconds: (performance.now() - beginMs) / 1000, uncaught, lastUncaught };
 }
 
-/** Null when the child played to its end; else why not. */
+/** Null if the child finished. Otherwise, the reason why it didn't. */
 function runChild(
   tree: string,
   attempt: Attempt,

@@ -1,7 +1,7 @@
 /**
- * `npm run sim:mutants`: breaks the source one rule at a time and demands that a checker of the simulator sees it; then
- * the unbroken source must pass every seed that caught one. Exit code 1 when a mutant survives, or the unbroken
- * source fails; 2 for wrong options.
+ * `npm run sim:mutants` breaks one rule at a time in the source, and requires a simulator checker to detect it. The
+ * unmodified source must then pass every seed that caught a mutant. Exits with 1 if a mutant survives or the unmodified
+ * source fails, and with 2 for invalid options.
  */
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
@@ -14,7 +14,7 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const SEEDS_MAX = 300;
 const SECONDS_MAX = 240;
 const CHILDREN = 2;
-/** Of the table's columns. */
+/** The widths of the table's columns. */
 const NAME_WIDTH = 30;
 const ARENA_WIDTH = 11;
 
@@ -116,7 +116,7 @@ function describeRow({ mutant, caught, played, seconds, uncaught }: Row): string
     `${seconds.toFixed(1)} s`.padStart(8),
     `${played} runs`.padStart(9),
   ];
-  // Runs that ended otherwise: an assertion of the product came first.
+  // Runs in which a product assertion failed before a checker did.
   if (uncaught > 0) facts.push(`${uncaught} ended without a checker's word`);
   return facts.join('  ');
 }
@@ -126,7 +126,7 @@ interface Control {
   readonly failures: readonly string[];
 }
 
-/** Every seed that caught a mutant, on the source as it is. */
+/** Replays every seed that caught a mutant on the unmodified source. */
 async function playUnbroken(rows: readonly Row[], options: Options): Promise<Control> {
   const arenas = new Map<string, { arena: ArenaOptions; seeds: Set<number> }>();
   for (const { mutant, caught } of rows) {

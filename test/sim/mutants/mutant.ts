@@ -26,7 +26,7 @@ import type { WitnessScenario } from './witness-arena.js';
 export type ArenaOptions =
   | {
       readonly kind: 'node';
-      /** Faults that give the bug its moment; null draws them. */
+      /** The faults that trigger the bug. Null selects them at random. */
       readonly faults: readonly FaultKind[] | null;
       readonly swarm?: Partial<Swarm>;
     }
@@ -53,8 +53,8 @@ export interface Mutant extends Edit {
   readonly rule: string;
   readonly arena: ArenaOptions;
   /**
-   * Assertions of the product that would end the run before a checker sees what the rule was for. An assertion is no
-   * proof that the checkers would see it, so it goes, too. So does a second check of the same rule.
+   * Edits that remove product assertions, or duplicate checks of the same rule, which would end the run before a
+   * checker detects the bug. A failed assertion doesn't prove that the checkers work.
    */
   readonly without?: readonly Edit[];
 }
@@ -63,7 +63,7 @@ export function editsOf(mutant: Mutant): readonly Edit[] {
   return [mutant, ...(mutant.without ?? [])];
 }
 
-/** The source with the edit made. Throws when its place is gone, or is no longer one place. */
+/** Returns the edited source. Throws unless the text to replace occurs exactly once. */
 export function plant(source: string, edit: Edit): string {
   const at = source.indexOf(edit.find);
   if (at < 0) throw new Error(`${edit.file}: the place to edit is gone: ${edit.find}`);

@@ -16,7 +16,7 @@ import { plant, type Edit } from './mutant.js';
 const FOLDERS = ['src', 'chaos', 'test/sim', 'test/support', 'test/unit/storage'];
 const FILES = ['package.json', 'tsconfig.json'];
 
-/** Returns the folder; whoever asked removes it. */
+/** Returns the directory, which the caller must remove. */
 export function makeTree(root: string, edits: readonly Edit[]): string {
   const tree = mkdtempSync(join(tmpdir(), 'quorate-mutant-'));
   try {

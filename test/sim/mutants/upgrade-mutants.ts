@@ -1,4 +1,4 @@
-/** Rules by which a cluster goes from one version to the next, while builds that know only the old one take part. */
+/** Mutants that break the rules for upgrading the cluster version while older builds are still running. */
 import type { Mutant } from './mutant.js';
 
 export const UPGRADE_MUTANTS: readonly Mutant[] = [

@@ -1,9 +1,9 @@
 /**
- * What a failed run proves. Only a checker's word counts: an assertion of the product, a node that ended itself, a run
- * that got nowhere in time or a search that gave up would have failed without any checker, and prove nothing.
+ * Decides what a failed run proves. Only a checker's verdict counts. A product assertion, a node exit, a timeout or an
+ * abandoned search would fail without any checker, and so proves nothing.
  */
 export interface Catch {
-  /** The checker, in words. */
+  /** A description of the checker. */
   readonly checker: string;
   readonly what: string;
 }
