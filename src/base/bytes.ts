@@ -360,7 +360,7 @@ export function encodeUtf8(text: string): Uint8Array {
   return writer.take();
 }
 
-/** Two lower-case hexadecimal digits for each byte. */
+/** Encodes each byte as two lowercase hexadecimal digits. */
 export function toHex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -12,7 +12,7 @@ const CLUSTER_VERSION_MAX = 7;
 /** The oldest supported version. */
 const CLUSTER_VERSION_MIN = FIRST_CLUSTER_VERSION;
 
-/** Both inclusive. */
+/** A range of cluster versions, including both ends. */
 export interface VersionRange {
   readonly min: number;
   readonly max: number;

@@ -4,7 +4,7 @@
  */
 import { Prng } from './prng.js';
 
-/** Versions after 00 may have more fields. */
+/** Matches a W3C `traceparent` value. Versions after 00 may have more fields. */
 const TRACE_PARENT =
   /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/;
 const CORRELATION_ID = Symbol('correlationId');

@@ -37,7 +37,10 @@ export const STAGING_LOST = -1;
 /** A piece can exceed this size only if it has a single element. */
 const PIECE_BYTES_MAX = 128 * 1024;
 const PIECE_ELEMENTS_MAX = 4096;
-/** The same as the limit on a command's arguments, so that every stream entry fits. */
+/**
+ * The maximum number of strings in an element. It equals the limit on a command's arguments, so that every stream entry
+ * fits.
+ */
 export const ELEMENT_STRINGS_MAX = 256 * 1024;
 const LONG_LENGTH = 255;
 const SCORE_BYTES_MAX = 255;

@@ -12,8 +12,8 @@
  */
 
 /**
- * Smaller amounts aren't counted. They are normal at the end of a pipeline, and small compared to a connection's
- * overhead.
+ * Partial input below this size isn't counted. It is normal at the end of a pipeline, and small compared to a
+ * connection's overhead.
  */
 export const SMALL_INPUT_BYTES = 16 * 1024;
 const CHECK_MS = 1_000;

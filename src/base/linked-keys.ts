@@ -10,7 +10,10 @@ import type { GroupId, Slot } from './ids.js';
 import { type KeyPlacements, placeCommandOf } from './key-placements.js';
 import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
 
-/** Long enough to cover a weekly job. It affects results, so changing it requires a new cluster version. */
+/**
+ * How long a link is remembered, which is long enough to cover a weekly job. The value affects results, so changing it
+ * requires a new cluster version.
+ */
 export const LINK_KEPT_MS = 8 * 24 * 3_600_000;
 export const LINK_PREFIX_BYTES_MAX = 48;
 /** Beyond this limit, a link is recorded for the whole database instead of a prefix. */

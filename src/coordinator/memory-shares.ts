@@ -18,11 +18,11 @@ const OVERHEAD_RATIO = 1 / 8;
 /** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
 const FLOOR_ITEMS = 64;
-/** The most that a table can use with small items. */
+/** The most memory that a shard's table can use with small items. */
 const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /** This fraction of a limit is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
-/** A shard whose budget is full gets more than it uses. */
+/** A shard whose budget is full gets this multiple of its usage. */
 const WANT_RATIO = 1.25;
 /**
  * Placed job queues get this multiple of their usage before other shards get anything, because they can't evict to free
@@ -30,11 +30,11 @@ const WANT_RATIO = 1.25;
  */
 const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
-/** Smaller changes are skipped, unless the node is short of memory. */
+/** A share isn't changed by less than this fraction, unless the node is short of memory. */
 const MOVE_RATIO = 0.1;
 /**
- * During a hand-over, keys that can't be evicted get this fraction of their size as headroom, and much smaller changes
- * are made.
+ * During a hand-over, keys that can't be evicted get this fraction of their size as headroom, and shares change in much
+ * smaller steps (`HAND_OVER_MOVE_RATIO`).
  */
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
@@ -129,7 +129,7 @@ export function nextShares(inputs: ShareInputs): NewShare[] {
   return changed;
 }
 
-/** Bytes or items. Both are limited in the same way. */
+/** One of the two quantities that a share limits: bytes or items. Both are handled in the same way. */
 interface Dimension {
   readonly limitOf: (limits: NodeLimits) => number;
   readonly shareOf: (share: MemoryShare) => number;

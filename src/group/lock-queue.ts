@@ -32,7 +32,10 @@ import { CommandFlag, withFlag, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
-/** Longer than it takes to resolve a dead driver's locks, and shorter than a request's default deadline. */
+/**
+ * How long a command may wait for a lock. This is longer than it takes to resolve a dead driver's locks, and shorter
+ * than a request's default deadline.
+ */
 export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;

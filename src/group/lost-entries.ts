@@ -7,7 +7,9 @@ import type { Message, Raft, StepVerdict } from '../raft/index.js';
 
 type Heartbeat = Extract<Message, { readonly type: 'heartbeat' }>;
 
-/** A single such heartbeat could come from a faulty peer, so the leader must repeat it this many times. */
+/**
+ * How many heartbeats must show a commit index beyond the end of the log. A single one could come from a faulty peer.
+ */
 const HEARTBEATS_MIN = 10;
 
 /**

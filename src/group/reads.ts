@@ -583,7 +583,10 @@ const SHORT_READS_PER_CLOCK = 16;
  * A long-running read is rejected if its batch has already waited this long, so that a backlog can't block the shard.
  */
 const LONG_READ_WAIT_MS_MAX = 3000;
-/** A larger result buffer is released after its batch. Otherwise each replica would keep its largest buffer forever. */
+/**
+ * A result buffer above this size is released after its batch. Otherwise each replica would keep its largest buffer
+ * forever.
+ */
 const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 
 /** The queue in which time reads wait for the next entry. Implemented by the replica's `WriteQueue`. */
@@ -690,7 +693,7 @@ export class ReadExecutor {
       // less often, because reading the clock would add 10% to their cost.
       const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
       if (isTimed || batch.answered % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
-      // After a long-running read, give entries their turn.
+      // After a long-running read, stop so that entries can be applied.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
       batch.isPaused = status === 'paused';
       if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {

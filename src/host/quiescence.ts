@@ -308,7 +308,7 @@ export class NodeLiveness {
 
 const NOTHING: readonly NodeEvent[] = [];
 
-/** Each quiesced replica is checked once per this interval. */
+/** The interval at which each quiesced replica is checked. */
 const CHECK_INTERVAL_MS = 1000;
 /** Each quiesced replica with expired items is woken within this time. */
 const WAKE_MS = 60_000;

@@ -34,7 +34,7 @@ import type { SnapshotTransfers } from './snapshot-transfers.js';
 const PROPOSED_BYTES_MAX = 1024 * 1024;
 const APPLY_MS_MAX = 8;
 const SHORT_TURN_MS = 0.5;
-/** Snapshot transfers check their timeouts once per this many ticks. */
+/** Snapshot transfers check their timeouts at this interval, in ticks. */
 const TICKS_PER_TRANSFER_TICK = 16;
 
 export interface TurnLoopDeps {

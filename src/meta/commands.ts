@@ -202,7 +202,8 @@ function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutc
 function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest): MetaOutcome {
   const { skipped = [], mapVersion } = state;
   if (isSkipped(state, request)) return { state, nodeId: 0 };
-  // A node that restarted since then may have retried the request, and a new member wasn't queried.
+  // Reject the command if the map has changed since the replicas were queried. A restarted node may have retried the
+  // request, and a new member wouldn't have been queried.
   if (seen !== mapVersion)
     return refused(state, 'REFUSED', 'the cluster changed while the replicas were being checked; try again');
   if (skipped.length >= SKIPPED_REQUESTS_MAX)

@@ -5,8 +5,8 @@
  * Invariants: ids increase by one, a batch is added only once, and the list has at most `EVENTS_MAX` events.
  *
  * Encoding:
- *   u8 layout 1 | u64 last id | u32 count | (u64 id | event)… | u32 count | (u32 node | u64 boot number | u64
- *   sequence)…
+ *   u8 layout 1 | u64 last id | u32 count | (u64 id | event)…
+ *   | u32 count | (u32 node | u64 boot number | u64 sequence)…
  */
 import {
   ByteReader,

@@ -36,8 +36,8 @@ export function holdName(purpose: string, id: string): string {
 }
 
 /**
- * Whether the hold's command has died or stalled. A time far in the future comes from a wrong clock, and also counts as
- * expired.
+ * Whether the hold has expired, which means that the restore that took it has died or stalled. An expiration time far
+ * in the future comes from a wrong clock, and also counts as expired.
  */
 export function isHoldExpired({ untilMs }: Hold, nowMs: WallMs): boolean {
   return untilMs < nowMs || untilMs > nowMs + 2 * HOLD_MS;

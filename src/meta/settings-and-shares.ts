@@ -30,7 +30,7 @@ export type NewShare = Omit<MemoryShare, 'version'>;
 /** An internal entry among the settings. While it is set, preferred leaders are chosen by load rather than by count. */
 export const LEADERS_BY_LOAD_ENTRY = 'balance:leaders';
 
-/** These limit how much commands can grow the state. */
+/** These limits keep commands from growing the state without bound. */
 export const SETTINGS_MAX = 256;
 export const SETTING_NAME_MAX = 64;
 export const SETTING_VALUE_MAX = 1024;

@@ -110,8 +110,8 @@ export interface MetaState extends MemoryState, CoordinationState {
   /** The map version at which a key last changed its shard or slot. Absent if that has never happened. */
   readonly routingVersion?: MapVersion;
   /**
-   * How many times that has happened, in total and through placements. SCAN cursors use these because a version doesn't
-   * fit in them.
+   * How many times the routing has changed, in total and because of placements. SCAN cursors use these counts because
+   * they have no space for a map version.
    */
   readonly routingChanges?: number;
   readonly placementChanges?: number;

@@ -241,7 +241,10 @@ export class RaftLog {
   }
 }
 
-/** Must be a power of two. Kept small because a node may host a thousand idle groups. */
+/**
+ * The ring buffer's minimum size, which must be a power of two. It is small because a node may host a thousand idle
+ * groups.
+ */
 const SLOTS_MIN = 16;
 
 /**
@@ -447,7 +450,7 @@ interface PendingReady {
   vote: ReplicaId;
 }
 
-/** Far more than a healthy disk leaves pending. Each record takes a few dozen bytes. */
+/** The maximum number of pending records, which is far more than a healthy disk needs. Each takes a few dozen bytes. */
 const PENDING_READYS_MAX = 256;
 
 /**

@@ -579,9 +579,9 @@ function balanceLeaders(
 }
 
 /**
- * Starting with the nodes that lead the most shards, each gives one to a node that leads at least two fewer. No node
- * gets back up to that maximum. If a node can't reach such a node, it never will, and neither will the nodes that it
- * reached.
+ * Starting with the nodes that lead the most shards, each passes one shard to a node that leads at least two fewer, so
+ * no node gets back up to that maximum. A node that has no path to such a receiver never will, and neither will the
+ * nodes that its search visited.
  */
 function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
   const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);

@@ -65,7 +65,7 @@ export class ShardMap {
     readonly placements: KeyPlacements = NO_PLACEMENTS,
     /** The version at which a key last changed its shard or slot. */
     readonly routingVersion: MapVersion = 0,
-    /** How many times that has happened, in total and through placements. */
+    /** How many times the routing has changed, in total and because of placements. */
     readonly routingChanges = 0,
     readonly placementChanges = 0,
   ) {

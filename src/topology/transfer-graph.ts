@@ -42,7 +42,7 @@ export function balance(
   while (moves > 0);
 }
 
-/** Moves items along the shortest paths first, until no node that `gives` can reach one that `receives`. */
+/** Moves items along the shortest paths first, until no giving node has a path to a receiving node. */
 export function transferAll(graph: TransferGraph, gives: NodeFilter, receives: NodeFilter): number {
   const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);
   let moves = 0;
@@ -57,8 +57,8 @@ export function transferAll(graph: TransferGraph, gives: NodeFilter, receives: N
 }
 
 /**
- * The shortest path from one of `givers` to a node that `receives`. If there is none, returns an empty list and marks
- * all visited nodes in `barred`, so that later searches can skip them.
+ * The shortest path from one of `givers` to a node for which `receives` returns true. If there is none, returns an
+ * empty list and marks all visited nodes in `barred`, so that later searches can skip them.
  */
 export function shortestPath(
   graph: TransferGraph,

@@ -61,7 +61,7 @@ export function listpackItems(bytes: Uint8Array): PackedItems {
     const item = readListpackItem(reader, first);
     const length = reader.position - start;
     let repeated = 0;
-    // Some writers emit a leading group of zeros, and others don't.
+    // Each item ends with its length in groups of 7 bits. Some writers emit a leading group of zeros, and others don't.
     for (let groups = 0; repeated < length && groups < 5; groups++)
       repeated = 128 * repeated + (reader.u8() & 127);
     return repeated === length ? item : corrupt('an item of a listpack');

@@ -2,8 +2,9 @@
  * Parses a Redis or Valkey RDB file that arrives in chunks of any size. It buffers at most one string, and returns
  * collections as portable pieces (base/elements.ts).
  *
- *   "REDIS" and 4 digits, or "VALKEY" and 3 | (u8 opcode | operands, or u8 type | key | value)… | u8 255 | u64 CRC-64,
- *   or 0
+ *   "REDIS" and 4 digits, or "VALKEY" and 3 digits
+ *   | (u8 opcode | operands, or u8 type | key | value)…
+ *   | u8 255 | u64 CRC-64, or 0
  *
  * A file with a newer version is accepted as long as it uses only known types. The checksum is verified at the end, so
  * entries may be returned before the file turns out to be corrupt.

@@ -41,7 +41,7 @@ import {
 } from './rdb-strings.js';
 
 const RAW_ID_BYTES = 16;
-/** A raw id, and two i64. */
+/** The size of a buffered delivery: a raw id and two i64 values. */
 const DELIVERY_BYTES = 32;
 const Flag = { deleted: 1, hasSharedFields: 2 } as const;
 /** Redis' default limits for a block. */

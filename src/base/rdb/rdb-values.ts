@@ -35,7 +35,10 @@ export const STRING_TYPE = 0;
 export const MODULE_TYPE = 7;
 /** Valkey's own RDB versions start at this number. */
 const VALKEY_VERSION_MIN = 80;
-/** Copying such a hash without its expiration times would keep fields forever that are meant to expire. */
+/**
+ * Hashes with field expiration times aren't copied. Without those times, fields that are meant to expire would be kept
+ * forever.
+ */
 const FIELD_EXPIRIES = 'a hash with field expiries';
 
 const BYTES_8 = skipped(8);

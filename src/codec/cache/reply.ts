@@ -3,7 +3,7 @@ import { QuorateError, type ErrorReason } from '../../base/index.js';
 import { MalformedMessage, WireReader } from '../../base/protobuf/index.js';
 import { ReplyEntryTag, ReplyListTag, ReplyMapTag, ReplyTag } from './generated/cache.js';
 
-/** Far deeper than any command's reply. */
+/** The maximum nesting depth, which is far deeper than any command's reply. */
 const DEPTH_MAX = 32;
 
 type ScalarReply =

@@ -97,8 +97,8 @@ export function decodeOffer(bytes: Uint8Array): KeyOffer | null {
 }
 
 /**
- * Both sides compute the same choice. Whatever one side claims, it can't get a key that the other's offer doesn't
- * allow.
+ * Chooses the key for a connection. Both sides compute the same result, and neither can force a key that the other
+ * side's offer doesn't allow.
  */
 export function chooseKey(dialer: KeyOffer, listener: KeyOffer): KeyChoice {
   const areOpen = dialer.isOpen && listener.isOpen;
@@ -136,8 +136,8 @@ function refused(reason: KeyRefusal): KeyChoice {
 // A join token's text is `quorate-join-`, its id in hexadecimal, a dot, and its key in hexadecimal. The id is public
 // and consists of:
 //
-//   8 bytes: id of the cluster secret that the key is derived from, or zeros | u64 expiration (Unix ms) | 8 random
-//   bytes
+//   8 bytes: id of the cluster secret that the key is derived from, or zeros
+//   | u64 expiration (Unix ms) | 8 random bytes
 
 export const SECRET_KEY_BYTES = 32;
 export const SECRET_ID_BYTES = 8;

@@ -2,8 +2,8 @@
  * Frames on the `forward` channel, which carries commands for shards that another node leads, their results, leader
  * hints, and the shard map.
  *
- *   request u64 mapVersion | u32 count | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length |
- *   command)…
+ *   request      u64 mapVersion | u32 count
+ *                | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length | command)…
  *   response     u64 mapVersion | u32 count | (u32 id | u32 length | result)…
  *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u32 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
@@ -486,13 +486,12 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
 //                    | u64 queue bytes | u64 stray bytes | u64 evictable bytes | u8 isPressed)…
-//   access stats u32 group | u32 count | u32 word… from a shard's leader (kv/eviction/evictor.ts)
+//   access stats  u32 group | u32 count | u32 word…                        from a leader (kv/eviction/evictor.ts)
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
 //   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)
-//                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with
-//                 redirects
-//                 | string16 HTTP)…
+//                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP
+//                    | string16 RESP with redirects | string16 HTTP)…
 
 const MEMORY_ROW_BYTES = 69;
 const REACHABILITY_BYTES_MIN = 20;

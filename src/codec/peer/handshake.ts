@@ -3,12 +3,10 @@
  * that it expects to reach. The listener replies with a welcome that has its own identity and accepts or rejects the
  * connection. `HandshakeGuard` makes that decision.
  *
- *   hello u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId | u64
- *   bootNumber
- *            | string16 nonce | u32 wanted node
- *   welcome u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text | string16
- *   clusterId | u32 nodeId
- *            | u64 bootNumber | string16 nonce
+ *   hello    u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId
+ *            | u64 bootNumber | string16 nonce | u32 wanted node
+ *   welcome  u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text
+ *            | string16 clusterId | u32 nodeId | u64 bootNumber | string16 nonce
  *
  * The versions are cluster versions (base/cluster-version.ts). Each side sends the range that its build supports and
  * its active version.

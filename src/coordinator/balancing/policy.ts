@@ -65,9 +65,15 @@ const QUIET_WINDOWS = 60;
 const LEADER_REST_WINDOWS = 3;
 const PLAN_REST_WINDOWS = 10;
 const OPERATOR_REST_WINDOWS = 60;
-/** A split is pointless if one side would get less than this, which happens when one slot has nearly everything. */
+/**
+ * A split is pointless if one side would get less than this percentage, which happens when one slot has nearly all of
+ * the load or data.
+ */
 export const SMALLER_PERCENT_MIN = 10;
-/** A shard with less than this fraction of its node's fair share isn't what prevents the load from being spread. */
+/**
+ * A shard isn't split for load if it has less than this fraction of its node's fair share. A shard that small doesn't
+ * prevent the load from being spread.
+ */
 const SPLIT_LEVEL_MIN = 1 / 4;
 /**
  * Once balancing has started, splits continue down to this level, so that no node is left just below the level that
@@ -169,8 +175,8 @@ export class BalancePolicy {
     };
     if (!isSettled(round, reports)) return null;
     const decision =
-      // Moves can continue for as long as the load keeps shifting. They can't help in these two cases, which therefore
-      // go first.
+      // Moves can continue for as long as the load keeps shifting. They can't help a shard that is far too large or too
+      // busy for one node, so those splits go first.
       splitBySize(round, 2 * settings.splitBytes) ??
       (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
       (isMeasured ? this.move(round) : null) ??

@@ -58,7 +58,10 @@ const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
 const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
-/** If rounds are slow, batches grow up to this size, so that the copy maintains this fraction of the allowed speed. */
+/**
+ * If rounds are slow, batches grow up to this size, so that the copy maintains `LEAST_SPEED_RATIO` of the allowed
+ * speed.
+ */
 const COPY_BYTES_MAX = 512 * 1024;
 const LEAST_SPEED_RATIO = 1 / 32;
 /** At a low speed limit, batches are smaller, so that the copy runs steadily. */
@@ -112,7 +115,7 @@ interface Participant {
   /** For a target: this round's records, and the number of commands that it has received. */
   records: Uint8Array[];
   receivedCount: number;
-  /** For a target: the key of the settings that it has applied. */
+  /** For a target: the `ShardSettings.key` of the settings that it has applied. */
   settingsKey?: string;
 }
 

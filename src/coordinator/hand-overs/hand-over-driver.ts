@@ -71,8 +71,8 @@ export class HandOverDriver {
     }
     if (plan === undefined || this.isBusy) return;
     const { phase, target, sinceMs } = plan.handOver;
-    // Clients need the memory more than the copy does. Once the shards are sealed, though, finishing frees it just as
-    // quickly as aborting.
+    // Abort if memory runs out, because clients need it more than the copy does. Once the shards are sealed, though,
+    // finishing frees the memory just as quickly as aborting.
     const mayAbort =
       (phase === 'creating' || phase === 'copying') && (this.attempt?.sealedAtMs ?? null) === null;
     const noRoom = mayAbort ? this.ports.copyMemory.whyOutOfMemory() : null;
@@ -140,7 +140,9 @@ export class HandOverDriver {
     });
   }
 
-  /** Calls `then` if every shard has applied its ownership and has no strays. Otherwise, a later poll checks again. */
+  /**
+   * Calls `then` if every shard has applied its ownership and has no stray keys. Otherwise, a later poll checks again.
+   */
   private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
     let isSettled = true;
     const ask = (shard: MetaShard, done: () => void): void =>
@@ -180,7 +182,7 @@ export class HandOverDriver {
         if (status !== null && (status.hasSameKeys || status.epoch <= (shard.epoch ?? 0))) return done();
         isConfirmed = false;
         if (status === null || copying === undefined || !takingPart.includes(shard)) return done();
-        // Epoch 0 changes nothing.
+        // A command with epoch 0 changes nothing, so it serves as a query.
         const w = new ByteWriter(256);
         encodeSetOwnership(w, { ...keysAfter(state, copying.handOver, shard), epoch: 0, next: null });
         ports.askShard(shard.id, w.view(), (result) => {

@@ -202,7 +202,7 @@ export class PlanDriver {
         return;
       case 'order':
         if (step.action === 'transfer_leader' && plan.state === 'paused') {
-          // The group may get another leader for other reasons.
+          // A paused plan doesn't transfer leadership. Keep querying the group, because its leader may change anyway.
           track.seen = null;
           track.notBeforeMs = nowMs + POLL_MS;
           return;
@@ -268,7 +268,7 @@ export class PlanDriver {
         // The order may have failed because the last response is stale, so query the group again first.
         track.seen = null;
         this.backOff(track);
-        // Writes were paused in vain.
+        // The failed transfer paused writes, so wait longer before trying again.
         if (action === 'transfer_leader' && failure?.code === 'TARGET_TOO_SLOW')
           track.notBeforeMs = this.polledAtMs + TRANSFER_RETRY_MS;
         this.ports.logger.debug('order failed', { plan: plan.id, group: move.group, action, ...failure });

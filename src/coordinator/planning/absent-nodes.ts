@@ -89,9 +89,15 @@ export function flappingNodes(
   return [...times].filter(([, repairs]) => repairs >= REPAIRS_MAX).map(([node]) => node);
 }
 
-/** The timeout if a newer node has the same address, which means that the older node is permanently gone. */
+/**
+ * How long until an absent node is forgotten if a newer node has the same address, which means that the older node is
+ * permanently gone.
+ */
 const REPLACED_MS = 300_000;
-/** The timeout in all other cases. The node may come back after it is repaired, and keeps its id until then. */
+/**
+ * How long until any other absent node is forgotten. The node may come back after it is repaired, and keeps its id
+ * until then.
+ */
 const AWAY_MS = 24 * 3_600_000;
 const RETRY_MS = 1_000;
 

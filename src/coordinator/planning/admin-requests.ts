@@ -52,7 +52,10 @@ export function planToLeave(
   };
 }
 
-/** Clients don't notice that such a shard is unavailable, so it is easy to miss that the plan is waiting for it. */
+/**
+ * Describes the merged shards on the leaving node that have lost their majority. Clients don't notice that such a shard
+ * is unavailable, so it is easy to miss that the plan is waiting for it.
+ */
 function lostMergedShards({ shards }: MetaState, { isAlive }: NodeFacts, leaving: NodeId): string[] {
   return shards.flatMap(({ id, mergedAtMs, replicas }) => {
     const voters = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
@@ -67,7 +70,8 @@ function conflictWith(state: MetaState, node: NodeId, kind: PlanKind): string | 
   const running = leavingPlan(state, node);
   if (kind === 'drain' && running?.kind === 'remove' && running.state !== 'aborting')
     return `node ${node} is being removed by plan ${running.id}; to keep the node, run quorate plan abort ${running.id}`;
-  // The meta group would return the plan that is being aborted, and the node would stay.
+  // Reject the request while an earlier plan of this kind is being aborted. The meta group would return that plan
+  // instead of starting a new one, and the node would stay.
   const aborting = state.plans.find(
     (plan) => plan.kind === kind && plan.node === node && plan.state === 'aborting',
   );
@@ -97,7 +101,9 @@ export function planToRebalance(state: MetaState, facts: NodeFacts): PlanDecisio
   return { plan, problems: withDownNodes(problems, state, facts) };
 }
 
-/** Adds the nodes that are down, because the problems may go away once they are back. */
+/**
+ * Adds a list of the nodes that are down to the problems, because the problems may go away once those nodes are back.
+ */
 function withDownNodes(
   problems: readonly string[],
   state: MetaState,

@@ -206,7 +206,8 @@ class Drafts {
       return this.draft('drain', leaving, `node ${leaving} is leaving`, running?.id ?? 0);
     if (lost !== undefined) return this.draft('repair', lost, `node ${lost} has been down for too long`);
     const isShared = reason === 'two replicas in one failure domain';
-    // This move is cheap, so it happens automatically. A flapping node shouldn't move voters each time, though.
+    // This move is cheap, so it happens automatically. It waits until the nodes are stable, so that a flapping node
+    // doesn't keep moving voters.
     if (group === META_GROUP && isShared)
       return facts.areNodesStable
         ? this.draft('meta', 0, 'two meta group voters in one failure domain')

@@ -77,8 +77,8 @@ export function planToRecover(
 }
 
 /**
- * Only the lost entries recorded their transactions, so the first warning applies whenever the cluster has more than
- * one shard.
+ * Returns warnings about cross-shard transactions that a recovery may leave partly applied. There is no way to know
+ * whether the lost entries had any, so the first warning applies whenever the cluster has more than one shard.
  */
 function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport): string[] {
   const lost =

@@ -355,7 +355,7 @@ const REPLAY_BYTES_PER_MS = 10_000;
  * also has to write it to its own log.
  */
 const LOG_BYTE_COST = 4;
-/** A follower catches up on less than this almost instantly. */
+/** A follower can catch up on fewer log bytes than this almost instantly. */
 const FAR_BYTES_MIN = 4 * 1024 * 1024;
 const GOLDEN_RATIO = 1.618034;
 

@@ -148,7 +148,10 @@ export class RuleUpkeep implements CommandSink {
   }
 }
 
-/** A node with unsettled pops reports several times in this period. A node that doesn't is down or partitioned. */
+/**
+ * How long a session may be silent before its pops are redelivered. A node with unsettled pops reports several times in
+ * this period, so a node that doesn't report is down or partitioned.
+ */
 export const REDELIVER_AFTER_MS = 10_000;
 
 /**

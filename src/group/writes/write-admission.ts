@@ -57,9 +57,12 @@ import {
 
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
-/** Growing a budget takes two rounds between the nodes and the coordinator, because other shards must shrink first. */
+/**
+ * How long a write waits for the budget to grow. That takes two round trips between the nodes and the coordinator,
+ * because other shards must shrink first.
+ */
 const BUDGET_WAIT_MS = 3000;
-/** Enough for several values of the default maximum size. */
+/** The limit on the total size of waiting writes. It fits several values of the default maximum size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
 /** The maximum number of items per `evict` command, which limits the work in one entry. */
@@ -350,8 +353,8 @@ export class WriteAdmission implements CommandSink {
     const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    // A script runs even when memory is full. Making it wait for an evictor that finds nothing would drain a full queue
-    // very slowly.
+    // A script runs even when memory is full. If it had to wait for an evictor that finds nothing, a full job queue
+    // would drain very slowly.
     const isEvictionOver = evictor === null || (growth.isEstimate && reservations.evictionsInFlight === 0);
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;

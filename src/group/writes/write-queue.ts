@@ -36,7 +36,8 @@ const APPLY_LAG_MS_MAX = 3000;
  */
 export const HELD_BATCHES_MAX = 16;
 /**
- * Longer than the default timeout for a leadership transfer, and half as long as the gateway waits for a former leader.
+ * How long a leader may hold commands back. This is longer than the default timeout for a leadership transfer, and half
+ * as long as the gateway waits for a former leader.
  */
 export const HOLD_MS_MAX = 500;
 

@@ -84,7 +84,7 @@ const SLICE_FRAMES_MAX = 16;
  * several frames per slice, and a writer that is ahead waits.
  */
 const BYTES_PER_SECOND = 96 * 1024 * 1024;
-/** Uses about a tenth of a CPU core. */
+/** The rate for a throttled checkpoint, which uses about a tenth of a CPU core. */
 const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
  * Above this garbage share, the checkpoint is no longer throttled or paused, because at 1/16 writes may have to wait
@@ -285,7 +285,10 @@ class BodyWriter {
   }
 }
 
-/** The most data that the final fsync, or a log fsync, may have to wait for. A slow disk needs tens of milliseconds. */
+/**
+ * The most data that the final fsync, or a log fsync, may have to wait for. A slow disk writes this much in tens of
+ * milliseconds.
+ */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
 /**

@@ -23,14 +23,15 @@ import { StorageError } from '../errors.js';
 import type { Run } from './run.js';
 
 const FOLDER_NAME = /^entries-(\d+)$/;
-/** Checksumming and copying this much takes about half a millisecond. */
+/** The bytes added to a batch per turn. Checksumming and copying this much takes about half a millisecond. */
 const WRITTEN_BYTES_PER_TURN = 512 * 1024;
 const VERIFIED_PAGE_BYTES = 4 * 1024 * 1024;
 /** A closed generation's store stays open for this long after a read, unless too many stores are open. */
 const IDLE_MS = 2_000;
 const OPEN_STORES_MAX = 16;
 /**
- * Under load, most runs are truncated soon after their generation is closed, so relocating them earlier is wasted work.
+ * How long relocation waits after a generation is closed. Under load, most runs are truncated within this time, so
+ * relocating them earlier is wasted work.
  */
 export const RELOCATION_DELAY_MS = 60_000;
 

@@ -75,7 +75,8 @@ export class LogRecovery {
     this.reader = new RecordReader(crc32);
     this.lastReplayed = found.state.drained;
     const { records } = found.state;
-    // Load runs before replaying the journal, which modifies them through entries. It replaces other records by key.
+    // Load runs before replaying the journal, because its entries modify them. Load the other records afterward,
+    // because the journal replaces those by key.
     for (const record of records.values()) if (record.key[4] === RecordKind.run) this.onRecord(record);
     this.replayJournal();
     for (const record of records.values()) if (record.key[4] !== RecordKind.run) this.onRecord(record);
