@@ -12,8 +12,8 @@ export const ACTS = {
   listClients: { name: 'client|list', categories: ['admin', 'slow', 'dangerous', 'connection'] },
   listUsers: administrative('acl|list'),
   /**
-   * A user who can change users can grant themselves any other permission, so this also covers everything else that
-   * controls access.
+   * A user who can change users can grant themselves any other permission, so this permission also covers all other
+   * access control changes.
    */
   changeAccess: administrative('acl|setuser'),
   status: administrative('quorate|status'),

@@ -19,7 +19,7 @@ const DETAILS_LENGTH_MAX: Readonly<Record<AuditFileName, number>> = {
   access: 256,
   data: 2048,
 };
-/** How many denials per host and period are recorded individually. */
+/** How many denials are recorded individually for each host in each period. */
 const REFUSALS_OF_HOST_MAX = 20;
 const PERIOD_MS = 10_000;
 const HOSTS_MAX = 1024;

@@ -16,7 +16,7 @@ const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
 const WAITING_MAX = 20_000;
 const WAITING_OF_HOST_MAX = 256;
-/** After this many failures, a host's queue is also limited to this length. */
+/** Once a host has this many failures, its queue is limited to the same number of attempts. */
 const FAILURES_TOLERATED = 4;
 
 export interface Attempt {

@@ -98,7 +98,7 @@ const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that 
 /** The error for `Verdict.tooMuchWork`. */
 export const ACL_TOO_MUCH_WORK =
   "ERR checking this command against the user's ACL patterns takes too much work; send fewer or shorter keys or channels";
-/** Redis quotes this much of an unknown command's arguments. */
+/** Redis quotes this many bytes of an unknown command's arguments. */
 const QUOTED_BYTES_MAX = 128;
 
 /** The error for a command that is available only after a cluster upgrade is finished. */
@@ -131,7 +131,7 @@ export function noPermissionText(command: Command, verdict: number): string {
 
 // Audit and deletion records.
 
-/** More keys than fit in an audit trail line, so that the line shows that it was truncated. */
+/** This is more keys than fit in an audit trail line, so a line with omitted keys is always marked as truncated. */
 const AUDITED_KEYS_MAX = 2049;
 const DETAIL_BYTES_MAX = 256;
 
@@ -140,7 +140,10 @@ export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MA
   return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
 }
 
-/** The command's keys that the audit trail samples, or all of them if `trail` is null. Null if there are none. */
+/**
+ * Returns the command's keys that the audit trail samples, or all of its keys if `trail` is null. Returns null if there
+ * are no such keys.
+ */
 export function sampledKeysOf(
   command: Command,
   args: Arguments,

@@ -92,7 +92,7 @@ export class StreamFlowControl {
   }
 
   hasTooMuchUnsent(keptBytes: number): boolean {
-    // Only a full stream calls `onDrain`, so waiting for any other stream to drain could take forever.
+    // Only a full stream calls `onDrain`, so waiting for a stream that isn't full to drain could take forever.
     const streamBytes = this.isFull ? this.deps.stream.bufferedBytes() : 0;
     return keptBytes + streamBytes > UNSENT_BYTES_PAUSE;
   }
@@ -189,9 +189,9 @@ export interface StreamTurnsDeps {
 }
 
 /**
- * Gives each client stream that has work to do one turn per event loop turn. That way, a stream's replies are sent in
- * one write per turn, and no client holds up the rest. Results from shards may trigger early turns in between, which
- * share the same work budget.
+ * Gives each client stream that has work to do one chance to run (a turn) per event loop iteration. That way, a
+ * stream's replies are sent in one write per turn, and no client holds up the rest. Results from shards may trigger
+ * early turns in between, which share the same work budget.
  *
  * When the gateway has capacity again, paused streams get turns in the order in which they paused, so that none
  * starves.

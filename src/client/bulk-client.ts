@@ -440,8 +440,8 @@ export class BulkClient {
   }
 
   /**
-   * Whether a transaction may have failed because its keys moved to different shards after the routes had this
-   * `changeCount`.
+   * Whether a transaction may have failed because its keys moved to different shards. `changeCount` is the route
+   * table's change count from before the transaction.
    */
   private mayBeDivided(error: unknown, changeCount: number): boolean {
     const hasChanged = this.deps.dispatcher.routes.changeCount !== changeCount;

@@ -62,7 +62,7 @@ export class CommandRouter {
     return (this.lastRoute = route);
   }
 
-  // ---- sending -------------------------------------------------------------------------------------------------
+  // Sending.
 
   /** Sends a new command to its shard's leader as soon as the route allows it. */
   submit(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): void {
@@ -202,7 +202,7 @@ export class CommandRouter {
     return target === 0 || target === this.deps.nodeId ? 0 : this.deps.relays.viaOf(target);
   }
 
-  // ---- answers -------------------------------------------------------------------------------------------------
+  // Responses.
 
   onRan(row: number): void {
     const { table } = this.deps;
@@ -223,7 +223,7 @@ export class CommandRouter {
     this.stepSoon(route);
   }
 
-  // ---- changes of leaders --------------------------------------------------------------------------------------
+  // Leader changes.
 
   reroute(route: ShardRoute): void {
     route.beginReroute(this.deps.clock.monoMs());
@@ -294,7 +294,7 @@ export class CommandRouter {
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
     const target = this.leaderOf(route);
-    // The local replica finds out what happened to its entries as soon as a leader contacts it.
+    // Don't time out on the local replica, which learns the fate of its entries as soon as a leader contacts it.
     const { nodeId } = this.deps;
     if (route.target === nodeId && (target === 0 || target === nodeId)) route.restartGrace(nowMs);
     return route.step(target, this.viaOf(target), nowMs);
@@ -398,8 +398,8 @@ export type RouteStep = 'wait' | 'give_up' | 'resume';
  * Decides when one shard's commands may be sent. This is a pure state machine without timers, links or replicas.
  * Callers pass in events and the time, and it returns what to do.
  *
- *   steady --a command is rejected, or the leader changes--> rerouting --all responses are in, a leader is known-->
- *   steady
+ *   steady    --a command is rejected, or the leader changes--> rerouting
+ *   rerouting --all responses are in, and a leader is known---> steady
  *
  * Ordering rules (docs/decisions/0001-order-and-batching.md):
  * - Commands are sent in arrival order, to one target at a time, over one path.

@@ -186,7 +186,7 @@ export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Di
   if (areInOneShard(slots, map)) return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), request);
   const join = command?.definition?.acrossShards;
   if (join === undefined || origin.sink.divides === undefined) return 'severalShards';
-  // All arguments of such a command are keys, each with the same number of arguments after it.
+  // The command's arguments are all keys, each followed by the same number of values.
   const step = args.length / slots.length;
   const { groupOf, groupSlots } = groupByShard(slots, map);
   const writers = groupSlots.map(() => new ByteWriter(256));
@@ -237,7 +237,8 @@ export function divideStreamRead(
 }
 
 /**
- * A script without keys runs where its database is placed, or else where its first argument with a placed prefix is.
+ * Routes a script without keys. It runs in its database's slot if the database has a placement, or else in the slot of
+ * its first argument that starts with a placed prefix.
  */
 function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placements }: ShardMap): Slot {
   if (!isScript(request[0] as number)) return slot;

@@ -1,7 +1,7 @@
 /** Metrics of the gateway and the forwarder. */
 import { OVERLOADED_HELP, type Counter, type Histogram, type MetricsRegistry } from '../base/index.js';
 
-/** After `conflict` and `rerouted` the node makes another attempt. */
+/** The outcomes of a cross-shard transaction attempt. After `conflict` or `rerouted`, the node tries again. */
 const ATTEMPT_OUTCOMES = ['committed', 'read', 'aborted', 'conflict', 'rerouted', 'unknown'] as const;
 export type AttemptOutcome = (typeof ATTEMPT_OUTCOMES)[number];
 

@@ -266,7 +266,7 @@ export class Gateway implements CommandGateway, CommandSink {
     return this.pops.isBusy || this.sessions.hasPopsToSettle;
   }
 
-  // ---- CommandGateway ------------------------------------------------------------------------------------------
+  // CommandGateway.
 
   get hasRoom(): boolean {
     return this.answers.hasRoom;
@@ -516,7 +516,7 @@ export class Gateway implements CommandGateway, CommandSink {
     if (unanswered.heldFrom !== NEVER) this.rerouter.onReleased(unanswered);
   }
 
-  // ---- CommandSink: answers of replicas and peers --------------------------------------------------------------
+  // CommandSink: responses from replicas and peers.
 
   onResult(handle: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this;
@@ -600,7 +600,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.answers.fail(handle, 'OUTCOME_UNKNOWN', message);
   }
 
-  // ---- events of peers -----------------------------------------------------------------------------------------
+  // Peer events.
 
   /** Handles a peer's response to a forwarded command. */
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
@@ -617,7 +617,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.forwarder.onUndelivered(to, via, batch);
   }
 
-  // ---- time ----------------------------------------------------------------------------------------------------
+  // Timers.
 
   private startPolling(): void {
     this.isPolling = true;

@@ -62,7 +62,9 @@ export const Mark = {
   mayMeetSeal: 64,
 } as const;
 
-/** For `ShardView.openedAt` and `PendingCounts.heldFrom`. A small integer, which V8 compares fastest. */
+/**
+ * A sentinel for `ShardView.openedAt` and `PendingCounts.heldFrom`. It is a small integer, which V8 compares fastest.
+ */
 export const NEVER = 2 ** 30 - 1;
 
 /** The gateway's view of a shard. It is valid as long as the shard serves the same keys (rerouting/rerouter.ts). */
@@ -648,7 +650,7 @@ function indexOf(shard: GroupId): number {
   return 2 * (shard & (BUCKETS - 1));
 }
 
-// ---- command spans ----------------------------------------------------------------------------------------------
+// Command spans.
 //
 // The spans of sampled commands between a front end and a replica. `route` covers the whole time in the gateway,
 // `forward` covers each attempt on another node, and `forwarded` is its counterpart on that node. Their child spans

@@ -13,8 +13,8 @@ import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 /** A stream's response is sent as soon as it reaches this size, without waiting for the end of the turn. */
 export const RESPONSE_BYTES_FLUSH = 256 * 1024;
 /**
- * The most keys or operations in a batch. Even if all of them fail, the errors fit within the smallest message size
- * limit.
+ * The maximum number of keys or operations in a batch. Even if all of them fail, the errors fit within the smallest
+ * message size limit.
  */
 export const BATCH_OPERATIONS_MAX = 4096;
 /** The overhead of a message that carries one large value. */

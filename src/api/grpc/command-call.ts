@@ -66,7 +66,7 @@ import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REFUSALS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
 import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
 
-/** Longer than any command name, and equal to the length that an error message quotes. */
+/** This limit exceeds every command name's length, and is also how much of a name an error message quotes. */
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
 const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');

@@ -24,7 +24,10 @@ export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.call]: 'call',
 };
 
-/** For a generic call, the command's definition determines this. */
+/**
+ * Which cache metrics each kind of operation counts toward. For a generic call, the command's definition determines
+ * this.
+ */
 const CACHE_USES: Readonly<Partial<Record<OperationKind, CacheUse>>> = {
   [OperationKind.get]: 'get',
   [OperationKind.set]: 'put',

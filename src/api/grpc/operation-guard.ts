@@ -50,7 +50,7 @@ const PERMISSIONS = {
   [OperationKind.touch]: permissionsOf('pexpire'),
   [OperationKind.persist]: permissionsOf('persist'),
 };
-/** Other kinds never get here, because they are either invalid or checked separately. */
+/** The single-key operation kinds. Other kinds are either invalid or checked separately. */
 type KeyKind = keyof typeof PERMISSIONS;
 
 export class OperationGuard {

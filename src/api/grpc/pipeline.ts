@@ -120,13 +120,13 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
   private readonly spans = new Map<number, Span>();
-  /** The `traceparent` of operations that have one but aren't traced, by token. */
+  /** The `traceparent` values of operations that have a trace context but aren't traced, by token. */
   private readonly traceParents = new Map<number, string>();
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
-  // From the header of the message that is being read.
+  // The deadline from the header of the message that is being read.
   private deadline: MonoMs = 0;
   private refusal: Refusal | null = null;
   private readFlags = 0;
@@ -171,7 +171,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     return this.stream.correlationId ?? this.guard.correlationIdOf(traceParent);
   }
 
-  /** The correlation id of an operation that was submitted. */
+  /** The correlation ID of a submitted operation. */
   private idOfToken(token: number): string {
     const traceParent = this.spans.get(token)?.traceParent ?? this.traceParents.get(token);
     return this.audited.get(token)?.[0]?.correlationId ?? this.idFor(traceParent);
@@ -383,7 +383,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    // A misrouted call is empty, and gets the same result as its first attempt.
+    // A misrouted call has no encoded command. Resolving it gives the same result as its first attempt.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? refusalOfRouting(header, directory) : null;
     const map = directory.map();

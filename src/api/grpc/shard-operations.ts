@@ -301,14 +301,14 @@ export class ShardOperation {
         if (stagingKey.length === 0 && pieceKind !== PieceKind.last) return NO_STAGING_KEY;
         command.reset();
         encodePiece(command, step, pieceKind === PieceKind.last, fields);
-        // The result is a number.
+        // Decode the result like an increment's, because it is a number.
         kind = OperationKind.increment;
       } else if (kind === OperationKind.set && (isAppend || renameFrom.length > 0)) {
         command.reset();
         if (isAppend) {
           begin('append');
           putValue(command, body, step.valueStart, step.valueEnd);
-          // The result is a number.
+          // Decode the result like an increment's, because it is a number.
           kind = OperationKind.increment;
         } else {
           beginCall(command, commandNamed('rename'));

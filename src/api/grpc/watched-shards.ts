@@ -347,7 +347,10 @@ function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
-/** A command with two notifications is named after the first. Changes of consumer groups get a name even if Redis has none. */
+/**
+ * A command that sends two notifications is named after the first one. Consumer group changes get an event name even
+ * where Redis has no name for them.
+ */
 const EVENT_NAMES = new Map<number, string>([
   ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),
   [EventName.ofKind, ''],

@@ -161,7 +161,10 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     for (const call of this.calls) call.wakeAll();
   }
 
-  /** Keeps positions in the current term. Only such a position stays valid when an idle shard moves. */
+  /**
+   * Rereads each shard whose term has changed, so that watch positions stay in the current term. A position from an
+   * older term would become invalid when an idle shard moves.
+   */
   private followLeaders(): void {
     if (this.byHash.size === 0) return;
     const { gateway, directory } = this.callDeps;

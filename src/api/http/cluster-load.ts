@@ -25,11 +25,14 @@ const SPANS = {
   hour: { samples: 180, merge: 10 },
 };
 export type LoadSpan = keyof typeof SPANS;
-/** In larger clusters, samples have no per-node values. */
+/** In clusters with more nodes than this, samples have no per-node values. */
 const PER_NODE_MAX = 16;
-/** The most samples from all nodes in one round of queries. A large cluster therefore has a shorter history. */
+/**
+ * The maximum number of samples from all nodes in one round of queries. A large cluster therefore has a shorter
+ * history.
+ */
 const CLUSTER_SAMPLES_MAX = 15_000;
-/** A large cluster is queried less often. */
+/** The query interval grows by this much per node, so a large cluster is queried less often. */
 const INTERVAL_MS_FOR_EACH_NODE = 10;
 
 const latency = (share: string) =>

@@ -9,7 +9,8 @@ import { fromPercentEncoding, textOf } from './bytes-text.js';
 import { unknownField } from './route.js';
 
 /**
- * Several times as many as the largest batch has. Parsing millions of empty lists would block the node for a second.
+ * The limit on a body's commas, arrays and objects, which is several times what the largest batch needs. Parsing
+ * millions of empty lists would block the node for a second.
  */
 const JSON_PARTS_MAX = 100_000;
 /**

@@ -154,7 +154,7 @@ export class EventStream {
 
 /** The work per turn, in bytes or characters. It is a multiple of three, so that Base64 slices need no padding. */
 const SLICE_LENGTH = 3 * 64 * 1024;
-/** Copying is much faster than encoding. */
+/** The bytes copied per turn. This limit is higher because copying is much faster than encoding. */
 const COPIED_BYTES_PER_TURN = 4 * 1024 * 1024;
 const UTF8 = new TextEncoder();
 

@@ -87,7 +87,7 @@ export function integer(description?: string, minimum = 0, maximum = Number.MAX_
     .meta({ format: 'int64', description });
 }
 
-/** Parses to bytes. */
+/** The schema of a Base64 string, which is parsed into bytes. */
 export function base64(description?: string) {
   return z
     .string()

@@ -105,7 +105,7 @@ export interface BlockingDeps {
 /** The clients that found nothing to take and are waiting. */
 export class BlockedClients {
   readonly waiters = new Set<Waiter>();
-  /** How many of them have a timeout. */
+  /** The number of blocked clients that have a timeout. */
   timedCount = 0;
 
   constructor(private readonly directory: ClusterDirectory) {
@@ -193,7 +193,7 @@ export class Waiter implements ResultSink, TicketHolder {
   readonly settlesPops = true;
   /** True once the command has found nothing, or got no response, at least once. */
   isBlocked = false;
-  /** True if the first try took something, so there may be more. */
+  /** True if the first try took an element, so more elements may be available. */
   hasServedAtOnce = false;
   /**
    * True once a look or try has shown that all keys were empty. Until then, the command reports the same errors as a

@@ -21,7 +21,7 @@ import type { RespParser } from './parser.js';
 import type { ReplyListener } from './reply-queue.js';
 import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './statistics.js';
 
-/** The most commands whose arguments are kept for the slow log. */
+/** The maximum number of commands whose arguments are kept for the slow log. */
 const REMEMBERED_MAX = 1_000;
 
 export interface ObserverDeps {
@@ -86,8 +86,8 @@ export class CommandObserver implements ReplyListener {
   }
 
   /**
-   * As in Redis, admin commands aren't reported. Scripts are, because in Redis `skip_monitor` only means that EVAL
-   * reports itself.
+   * As in Redis, admin commands aren't reported. Scripts are reported despite their `skip_monitor` flag, which in Redis
+   * only means that EVAL does its own reporting.
    */
   reportToMonitors({ flags }: Command): void {
     const { server, client, source, args } = this.deps;
@@ -371,7 +371,10 @@ function secretsOfAcl(args: Arguments): (index: number) => boolean {
   return (index) => index > lastShown || (index > 1 && /(^|[ (])[><#!]/.test(textOf(args, index)));
 }
 
-/** Starting at the first name that suggests a password, only known settings that aren't passwords are shown. */
+/**
+ * Like `secretsOf`, for CONFIG. After the first name that suggests a password, arguments are shown only if they belong
+ * to a known setting that isn't a password.
+ */
 function secretsOfConfig(args: Arguments): (index: number) => boolean {
   let first = 1;
   while (first < args.count && !SECRET_SETTING.test(textOf(args, first))) first++;

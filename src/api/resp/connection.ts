@@ -42,7 +42,7 @@ export interface ConnectionDeps extends CommandRunnerDeps {
   onClosed(connection: Connection): void;
 }
 
-/** Replies aren't held back beyond this size, at which a separate write is worthwhile. */
+/** Once the held replies reach this size, they are worth a separate write and are no longer held back. */
 const HELD_BYTES_MAX = 16 * 1024;
 
 /**

@@ -136,7 +136,7 @@ function sendWhole(c: CommandContext, command: Command): void {
   else c.replyError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
 }
 
-/** All arguments of such a command are keys, each with the same number of arguments after it. */
+/** Sends one part per shard. The command's arguments must all be keys, each followed by the same number of values. */
 function sendInParts(c: CommandContext, command: Command, join: Join): void {
   const { args, server } = c;
   const { splitter, scratch } = server;

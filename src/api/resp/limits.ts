@@ -11,17 +11,17 @@ export const LINE_BYTES_MAX = 64 * 1024;
 /** Redis' limits on an argument's size and on the number of arguments. Only exceeding these is a protocol error. */
 export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
-/** Commands between MULTI and EXEC. */
+/** The maximum number of commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
 
-/** Keys of one blocking command. */
+/** The maximum number of keys in one blocking command. */
 export const BLOCKED_KEYS_MAX = 4096;
 /**
  * How much input is buffered after a blocked command. Reading continues up to this limit in order to detect a
  * disconnect.
  */
 export const BEHIND_BLOCKED_BYTES_MAX = 64 * 1024;
-/** The name of a connection or of its client library. */
+/** The size limit of a connection's name or its client library's name. */
 export const NAME_BYTES_MAX = 1024;
 
 // Output.
@@ -61,12 +61,17 @@ export const MAPPED_NAME_BYTES_MAX = 16_000;
  */
 export const TRACKED_KEYS_BYTES_MAX = 32 * 1024 * 1024;
 
-/** The most prefixes per client with CLIENT TRACKING … BCAST. Each changed key is compared with all of them. */
+/**
+ * The maximum number of prefixes per client with CLIENT TRACKING … BCAST. Each changed key is compared with all of
+ * them.
+ */
 export const TRACKED_PREFIXES_MAX = 256;
 
 // Scans.
 
-/** The most keys that one query to a shard reads. 1,000 keys take about a millisecond of event loop time. */
+/**
+ * The maximum number of keys that one query to a shard reads. 1,000 keys take about a millisecond of event loop time.
+ */
 export const PAGE_KEYS_MAX = 1_000;
 /** A SCAN returns early once it has found this many bytes. The next call continues from its cursor. */
 export const SCAN_BYTES_ENOUGH = 1024 * 1024;

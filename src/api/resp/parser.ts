@@ -36,9 +36,9 @@ const LF = 10;
 const DOLLAR = 36;
 const STAR = 42;
 const POSITIONS_INITIAL = 32;
-/** A larger positions array is released after the command. */
+/** A positions array that grows beyond this length is released after the command. */
 const POSITIONS_KEPT_MAX = 2048;
-/** Longer than the name of any command. */
+/** How much of a skipped command's name is kept. No real command has a name this long. */
 const NAME_BYTES_KEPT = 64;
 const NO_BYTES = new Uint8Array(0);
 
@@ -483,7 +483,7 @@ function unescape(line: Uint8Array, at: number, end: number, out: ByteWriter): n
   return at;
 }
 
-/** n r t b a */
+/** The escapes \n, \r, \t, \b and \a. */
 const ESCAPES: ReadonlyMap<number, number> = new Map([
   [110, 10],
   [114, 13],

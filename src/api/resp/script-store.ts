@@ -254,7 +254,7 @@ function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number
 
 // A script's first line can declare options, as in `#!lua flags=no-writes`.
 
-/** Redis' flags. Only `no-writes` makes a difference here, and `no-cluster` for clients that use Redis Cluster. */
+/** The flags that Redis accepts. Only `no-writes` has an effect here, plus `no-cluster` for Redis Cluster clients. */
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
 
 export interface ScriptOptions {

@@ -103,7 +103,7 @@ export interface RespServer {
 
 /** Redis' reply to a client that exceeds the connection limit. */
 export const TOO_MANY_CLIENTS = encodeUtf8('-ERR max number of clients reached\r\n');
-/** The longest that replies wait for the rest of their pipeline. */
+/** The maximum time that replies wait for the rest of their pipeline. */
 const HOLD_MS_MAX = 10;
 const RUN_ID_BYTES = 20;
 /** How often to sample traffic and check for idle clients. */

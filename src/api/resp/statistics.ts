@@ -248,7 +248,7 @@ export interface SlowCommand extends SlowCommandSender {
   readonly id: number;
   readonly atMs: WallMs;
   readonly micros: number;
-  /** With one character for each byte. */
+  /** The arguments, with one character per byte. */
   readonly args: readonly string[];
 }
 

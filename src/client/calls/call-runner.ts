@@ -97,7 +97,8 @@ export class CallRunner {
         ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
         submit: (call, remainingMs, hasAnswered) => {
           if (signal?.aborted === true) throw signal.reason;
-          // Once a batch has reached its shard, it waits out a pause of that shard, as long as its deadline allows.
+          // Once the shard has responded to this batch, ignore an open breaker and wait for the shard until the
+          // deadline.
           if (hasAnswered) breakers?.admit(call);
           else if (!this.admit(call)) return;
           for (const earlier of this.batchCalls) {

@@ -78,7 +78,7 @@ export class ShardBreakers implements CallWatcher {
     this.open.clear();
   }
 
-  /** Checks one call per second, so that other calls don't need a timer. */
+  /** Checks only one call per second for slowness, so that the other calls don't need a timer. */
   private checkLater(call: Call<unknown>): void {
     this.cancelCheck = this.deps.timers.after(SLOW_MS, () => {
       const { lastCall } = this;

@@ -95,7 +95,7 @@ export class LinkPool {
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= SILENT_MS_MAX) {
         link.isSuspect = true;
       } else if (link.isSuspect && link.sentCount === 0) {
-        link.lose('silent for too long'); // no answer is expected that could show that the node is back
+        link.lose('silent for too long'); // no pending response could clear the suspicion
       }
       if (link.sentCount === 0 && !wanted.has(link.address)) {
         link.close();

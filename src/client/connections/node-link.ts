@@ -20,8 +20,8 @@ const ANSWER_MS = 50;
 /** The maximum value of the header field. */
 const DEADLINE_MS_MAX = 0xffffffff;
 /**
- * All operations in a message share one deadline. An operation joins a message if its deadline is within these factors
- * of it.
+ * All operations in a message share one deadline. An operation joins a message only if the ratio of its own timeout to
+ * the message's timeout is within these bounds.
  */
 const SHARED_DEADLINE_MIN = 0.5;
 const SHARED_DEADLINE_MAX = 1.1;
@@ -58,7 +58,7 @@ export class NodeLink {
   /** The in-flight operation whose round-trip time is being measured. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
-  /** When the last message arrived. If nothing was in flight then, it is when the next operation was sent. */
+  /** When the last message arrived or, if nothing was in flight at that point, when the next operation was sent. */
   waitingSince: MonoMs = 0;
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;

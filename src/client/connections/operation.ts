@@ -68,8 +68,8 @@ export interface ClientOperation {
   /** The W3C `traceparent` of the call's span. Undefined or empty if there is no sampled span. */
   readonly traceParent?: string;
   /**
-   * The caller can do without this write. If memory or the disk is full, it fails immediately instead of retrying until
-   * its deadline.
+   * True if the write isn't essential to the caller. If memory or the disk is full, the write fails immediately instead
+   * of being retried until its deadline.
    */
   readonly isOptional?: boolean;
   /** A circuit breaker's probe, which is sent even when the stream's window is full. */

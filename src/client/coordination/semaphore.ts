@@ -18,10 +18,13 @@ import { encodeKey, hashTagOf } from '../keys-and-values.js';
 import { ttlCall } from '../keys/operations.js';
 import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock } from './lock.js';
 
-/** A search for a free permit reads every permit's key. */
+/** The number of permits is limited because a search for a free permit reads every permit's key. */
 const PERMITS_MAX = 1024;
 
-/** Each client's searches in flight, by semaphore. Waiting callers share one, because a search each would overload the client. */
+/**
+ * Each client's searches in flight, by semaphore. Waiting callers share a search, because one search per caller would
+ * overload the client.
+ */
 const searchesByClient = new WeakMap<ClientDeps, Map<string, Promise<Uint8Array[]>>>();
 
 export interface SemaphoreOptions {

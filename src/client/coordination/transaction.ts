@@ -46,7 +46,7 @@ export interface UpdateOptions extends CallOptions, ExpiryOptions, FormOptions {
 /** Returns the new value, or undefined to leave the key unchanged. It gets undefined for a missing key. */
 export type Updater<T> = (value: T | undefined) => T | undefined | Promise<T | undefined>;
 
-/** `entry` is null if the key has no value that counts. `version` is 0 only if nothing at all is stored. */
+/** What a read found. `entry` is null if the key counts as missing. `version` is 0 only if nothing at all is stored. */
 interface Found {
   readonly entry: StoredEntry | null;
   readonly version: number;

@@ -2,8 +2,7 @@
  * The sessions in which the client sends its writes. A shard applies each write in a session once, no matter how often
  * it arrives, so a write that may have arrived can be retried.
  *
- *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced by a newly requested
- *   session
+ *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced by a new session
  *
  * A write keeps the session of its first attempt. If no server grants a session within a second, or a shard rejects
  * one, writes are sent without a session for a while. Such a write is never retried once it may have arrived. If a

@@ -2,8 +2,7 @@
  * The callback-based core of the SDK. It accepts operations, sends them to their shards' leaders, and calls back with
  * the responses.
  *
- *   submit -> shard-queues (what may be sent, in which order) -> link-pool (where to) -> node-link (one message per
- *   node and turn)
+ *   submit -> shard-queues (what to send) -> link-pool (where to send it) -> node-link (one message per node and turn)
  *
  * This class owns the timers, streams and callbacks. The rules for ordering and retries are in shard-queues.ts.
  *

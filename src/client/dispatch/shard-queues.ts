@@ -293,7 +293,7 @@ export class ShardQueues<Stream> {
     leaderQueue === null &&
     [sent, refused, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
-  /** Earlier operations on such keys may still be in the queue that is losing them. */
+  /** Whether the operation may use keys that are moving. Earlier operations on them may still be in the old queue. */
   private mayUseMovingKeys(row: number): boolean {
     const operation = this.table.operation(row);
     if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
@@ -437,7 +437,7 @@ export class ShardQueues<Stream> {
     if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
       this.leaveSession(row, queue);
       table.setRefusal(row, error);
-      // In the `refused` list, it would block its queue until it completes.
+      // Requeue it as `fresh`, because in the `refused` list it would block its queue until it completes.
       this.moveBack(row, queue, queue, queue.fresh);
       return null;
     }

@@ -1,6 +1,7 @@
 /**
- * Decides whether a stored entry counts as a value. Load leases, cached misses, stale values and values with an invalidated tag
- * don't. The client's own methods and namespaces share this rule, so they agree on which keys are missing.
+ * Decides whether a stored entry counts as a value. Load leases, cached misses, stale values and values with an
+ * invalidated tag all count as missing. The client's own methods and its namespaces share this rule, so they agree on
+ * which keys are missing.
  */
 import { copyBytes } from '../../base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../codec/cache/index.js';
@@ -53,7 +54,7 @@ export function liveCall<T>(
   options: LiveOptions | undefined,
   reader: LiveReader<T>,
 ): Call<T> {
-  // A promise adopts a promise that it is resolved with. The tag check starts outside of the dispatcher's callback.
+  // The cast is safe because promises flatten. `startSoon` runs the tag check outside of the dispatcher's callback.
   return deferredCall(deps, key, options, reader, startSoon) as Call<T>;
 }
 

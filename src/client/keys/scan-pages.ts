@@ -25,7 +25,7 @@ import { scanCall } from './operations.js';
 export interface PageQuery {
   /** The call's name, for traces and listeners. */
   readonly name: string;
-  /** Interpreted with the placements that the client has when the scan starts. */
+  /** The slots to scan, according to the placements that the client has when the scan starts. */
   readonly slots: SlotRange;
   readonly database: number;
   readonly prefix: Uint8Array;

@@ -178,7 +178,10 @@ export class EntryStore {
     );
   }
 
-  /** Gives a fresh value a new TTL, or none for Infinity. The value keeps its stale period, and its tags stay valid for as long. */
+  /**
+   * Gives a fresh value a new TTL, or removes the TTL if `ttlMs` is Infinity. The value keeps its stale period, and its
+   * tag markers are extended to live as long as the value.
+   */
   async setTtl(key: string, ttlMs: number, given: CallOptions): Promise<boolean> {
     const { deps } = this;
     const options = sharedDeadline(deps, given);

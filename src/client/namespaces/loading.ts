@@ -55,8 +55,7 @@ interface Request {
 }
 
 /**
- * A flight's value, and the logical time at which its read or loader started. Null if the flight had no lease to load
- * under.
+ * A flight's value, and the logical time at which its read or loader started. Null if the flight didn't get a lease.
  */
 type FlightResult = { readonly value: SharedValue; readonly beganAt: number } | null;
 
@@ -141,7 +140,7 @@ export class Loading {
         const isDue = (state !== 'fresh' || freshMs <= policy.refreshAheadMs) && !callers.isOvertaken;
         const refresh = isDue ? this.flightOf(request, () => this.refresh(request, seen)).result : null;
         if (policy.waitsForRefresh) await refresh;
-        // The `load` event reports a failure in the background.
+        // If a background load fails, the `load` event reports it.
         else refresh?.catch(() => undefined);
         return { value: await value.take(), outcome: state === 'fresh' ? 'hit' : 'stale' };
       }

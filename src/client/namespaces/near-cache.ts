@@ -28,7 +28,7 @@ import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
 
 /** The bytes counted for each copy in addition to its encoded value and its keys. */
 const COPY_BYTES = 256;
-/** The number of probes per `maxStale`, so that one can be late. */
+/** The number of probes per `maxStale` period. There are several, so that one late probe does no harm. */
 const PROBES_PER_BOUND = 3;
 const PROBE_MS_MIN = 10;
 /** After this time without a read, only the watch's own infrequent probes are sent. */

@@ -19,7 +19,7 @@ export interface ValueCoderOptions {
   readonly compressOverBytes: number;
 }
 
-/** The library alters lone surrogates, and drops a byte order mark. */
+/** The MessagePack library alters lone surrogates, and drops a byte order mark. */
 const LOST_IN_MSGPACK = /^\ufeff|\p{Surrogate}/u;
 
 const JSON_FORMAT: ValueFormat = {

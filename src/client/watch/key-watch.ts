@@ -263,8 +263,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);
     for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
-    // A shard's first position skips the queue, so that every event's position includes it. Its epoch must not skip
-    // ahead.
+    // A shard's first position bypasses the queue, so that every event's position includes that shard. It is stored
+    // with epoch 0, so that the epoch doesn't get ahead of the queued events.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');

@@ -65,8 +65,8 @@ export class WatchStream {
   /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
   /**
-   * The cluster that the positions belong to. `lost` holds the shards for which the owner hasn't yet been notified of a
-   * cluster replacement.
+   * The cluster that the positions belong to. After a cluster replacement, `lost` holds the shards whose gap hasn't
+   * been reported to the owner yet.
    */
   private clusterId = '';
   private lost = new Set<GroupId>();

@@ -250,7 +250,7 @@ export class ClusterBus {
   }
 }
 
-/** Bits of a byte that is sent on the wire. */
+/** The kinds of messages that a node can request. The values are bit flags in a byte that is sent on the wire. */
 export const Interest = {
   /** Messages that clients publish. */
   messages: 1,

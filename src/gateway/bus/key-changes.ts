@@ -17,7 +17,7 @@ import type { ClusterDirectory } from '../gateway-port.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 
 const CHECK_MS = 1_000;
-/** The node withdraws its interest this many checks after its last user is gone. */
+/** Once nothing on this node needs changes anymore, the node withdraws its interest after this many checks. */
 const IDLE_CHECKS = 10;
 
 export interface KeyChangeListener {
@@ -194,7 +194,7 @@ export interface KeyChangeStreamsDeps {
   readonly bus: MessageBus;
   readonly interests: Interests;
   readonly timers: Timers;
-  /** Receives the changes that this node wants itself. */
+  /** Receives the changes locally if this node is interested in them too. */
   readonly changes: Pick<KeyChanges, 'take'>;
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
 }

@@ -323,7 +323,7 @@ export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
   );
 }
 
-// ---- hop flags --------------------------------------------------------------------------------------------------
+// Hop flags.
 //
 // A forwarded command's flags are sent in the bits above the hop count. The leader needs them because it can't see the
 // client's connection or that connection's other pending commands.

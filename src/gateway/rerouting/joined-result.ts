@@ -52,7 +52,7 @@ export class JoinedResult implements ResultSink {
   }
 }
 
-/** Two errors mean that the command ran, and only its reply is missing. */
+/** Whether the command ran. The two errors below mean that it ran and only its reply is missing. */
 function hasRun([tag, error]: Uint8Array): boolean {
   if (tag !== Tag.error) return tag !== Tag.failed;
   return error === KvError.replyNotKept || error === KvError.transactionTooLarge;

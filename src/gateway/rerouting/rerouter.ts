@@ -180,7 +180,7 @@ export class Rerouter {
     this.poll();
   }
 
-  // ---- views of shards -----------------------------------------------------------------------------------------
+  // Shard views.
 
   private createView(shard: GroupId): ShardView {
     const { firstSlot, lastSlot } = this.map.shard(shard) ?? NO_SLOTS;
@@ -258,7 +258,7 @@ export class Rerouter {
     return this.map.shard(shard)?.epoch ?? 0;
   }
 
-  // ---- detours of connections ----------------------------------------------------------------------------------
+  // Connection detours.
 
   /** Holds a new command that can't be sent yet. */
   hold(
@@ -522,7 +522,7 @@ export class Rerouter {
     return 'done';
   }
 
-  // ---- transactions across shards ------------------------------------------------------------------------------
+  // Cross-shard transactions.
 
   /** Starts an attempt for the first held request, and for any following requests that can share its transaction. */
   private runTransaction(detour: Detour): void {

@@ -68,12 +68,15 @@ export interface Round extends Division {
   readonly ifChanged?: Uint8Array;
 }
 
-/** The first round reads about this many bytes of values. Larger ones stay where they are, or are read in a second round. */
+/**
+ * The first round reads about this many bytes of values. Larger values stay in their shards, or are read in a second
+ * round.
+ */
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
 /**
- * In a request with guests, each key is read by a separate call, and the driver can't pause while it builds those
- * calls.
+ * The limit on the keys of a request with guests (see `Guest`). Each key is read by a separate call, and the driver
+ * can't pause while it builds those calls.
  */
 const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;

@@ -118,7 +118,7 @@ export class TransactionResolver {
           this.resolved[outcome]++;
         },
       );
-    // A home is retired only when it has no commit record.
+    // A home shard is retired only when it has no commit records, so this transaction didn't commit.
     if (this.isRetired(home, mapVersion)) finish(false);
     else
       this.ask(

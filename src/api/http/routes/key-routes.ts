@@ -168,7 +168,7 @@ async function getKey(call: RouteCall): Promise<HttpResponse> {
   const known = request.header('if-none-match').split(/\s*,\s*/);
   if (known.some((tag) => tag === '*' || tag === etag || tag === `W/${etag}`))
     return { ...whole, status: 304 };
-  // HTTP allows responding to any range request with the whole value. That is done here for all but the simplest form.
+  // Only `bytes=FROM-TO` and `bytes=FROM-` are supported. Other ranges get the whole value, which HTTP allows.
   const [, from, to] = /^bytes=(\d+)-(\d*)$/.exec(request.header('range')) ?? [];
   const [first, last] = [Number(from), Math.min(Number(to || Infinity), value.length - 1)];
   if (!(first <= last) || !['', etag].includes(request.header('if-range'))) return whole;
@@ -241,9 +241,12 @@ function etagOf(version: number): string {
   return `"${version}"`;
 }
 
-/** The most shard pages that one request reads. */
+/** The maximum number of shard pages that one request reads. */
 const PAGES_MAX = 32;
-/** The response is encoded in one turn, and a key may take six times its size in JSON. */
+/**
+ * A scan stops once its keys reach this size, because the response is encoded in one turn, and a key may take six times
+ * its size in JSON.
+ */
 const KEY_BYTES_ENOUGH = 256 * 1024;
 const COUNT_DEFAULT = 100;
 
@@ -343,7 +346,7 @@ const FIELDS = {
   persist: [],
 } satisfies Record<string, string[]>;
 
-/** The response may be this many times `limits.outputBytesMax`, since JSON makes values longer. */
+/** The response may be this many times as large as `limits.outputBytesMax`, because JSON makes values longer. */
 export const RESPONSE_RATIO_MAX = 2;
 const RESPONSE_TOO_LARGE = {
   error: errorOf({

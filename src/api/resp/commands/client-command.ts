@@ -28,7 +28,7 @@ import { CLIENT_TYPES, describeClient, FilterKind, matcherOf, type ClientFilter 
 import { isPrintable, replySetName } from './connection-commands.js';
 import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 
-// Running a CLIENT subcommand on all nodes in the listener's scope, and replying once they have all responded.
+// Helpers that run a CLIENT subcommand on all nodes in the listener's scope, and reply once all nodes have responded.
 
 /** `write` writes the reply, unless a node failed. It may return an outcome other than `ok`. */
 function replyForClients(

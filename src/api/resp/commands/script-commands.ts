@@ -158,7 +158,7 @@ function findScripts(
   return false;
 }
 
-/** The most scripts that one command fetches from other nodes. */
+/** The maximum number of scripts that one command fetches from other nodes. */
 const SEARCHES_MAX = 100;
 
 function runFlush(c: CommandContext): void {

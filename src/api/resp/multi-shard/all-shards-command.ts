@@ -35,7 +35,7 @@ import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 import { ScatterGather } from './scatter-gather.js';
 
-/** Every round after the first is caused by a hand-over. */
+/** The maximum number of rounds. Only a hand-over causes another round after the first. */
 const ROUNDS_MAX = 16;
 const DBSIZE = commandNamed('dbsize');
 
@@ -80,7 +80,7 @@ export class AllShardsCommand implements QueryingCommand {
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
     const range = this.unasked.pop() as SlotRange;
-    // A later round is planned one turn before its first query.
+    // A later round is planned one turn before its first query, so the map may have changed since.
     const isCurrent =
       this.rounds === 1 ||
       (this.hasSamePlacements && this.gateway.shards().some((shard) => areSameSlots(shard, range)));

@@ -151,7 +151,7 @@ export class ClusterMessages implements BusListener {
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
     const take = (r: ByteReader): void => void (count += r.u32());
     const bytes = channel.length + message.length;
-    // Count one extra, because a full link finishes the request while the message is still being sent.
+    // Count one extra, because a full link can finish the request while the message is still being sent.
     missing += 2;
     const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
     w.u8(KINDS.indexOf(kind));

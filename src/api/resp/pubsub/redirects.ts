@@ -34,7 +34,7 @@ interface Search {
 }
 
 export class Redirects implements BusListener {
-  /** Targets on other nodes, by id. */
+  /** The redirect targets on other nodes, by client ID. */
   private readonly remote = new Map<number, RemoteRedirect>();
   private readonly searches = new Map<number, Search>();
   /** For each target on this node, the other nodes that redirect to it. */
@@ -102,7 +102,7 @@ export class Redirects implements BusListener {
       this.remote.delete(id);
     }
     if (lost.size === 0) return;
-    // Defer this, because a message may be dropped in the middle of such a client's command.
+    // Close the tracking connections later, because one of them may be in the middle of a command right now.
     this.deps.timers.soon(() => {
       for (const connection of this.deps.connections.values()) {
         const redirect = connection.client.tracking?.options.redirect ?? null;

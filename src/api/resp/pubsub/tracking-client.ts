@@ -92,7 +92,7 @@ export class TrackingClient {
 
   /** Null unless NOLOOP is on. */
   readonly ownWrites: OwnWrites | null;
-  /** With NOLOOP, the keys with the client's prefixes that other clients have just changed. */
+  /** With NOLOOP, the keys that match this client's prefixes and that other clients have just changed. */
   readonly changedByOthers = new Set<string>();
 
   constructor(

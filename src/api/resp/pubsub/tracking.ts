@@ -1,6 +1,6 @@
 /**
- * Invalidation for client-side caching (CLIENT TRACKING). A client is notified when a key changes that it has read or
- * that has one of its prefixes.
+ * Invalidation for client-side caching (CLIENT TRACKING). A client is notified of changes to the keys that it has read,
+ * and to the keys that match its prefixes.
  *
  * Invariant: a client with a stale copy of a value always gets an invalidation. To ensure that, a read is recorded
  * before it is sent to its shard, and the invalidation waits for the read's reply (reply-queue.ts). Whenever changes

@@ -26,7 +26,7 @@ export interface InfoSource {
   readonly c: CommandContext;
   readonly facts: NodeFacts;
   readonly totals: Totals;
-  /** Covers the whole cluster. */
+  /** The key counts for the whole cluster, by database. */
   readonly databases: readonly DatabaseFacts[];
 }
 

@@ -124,7 +124,7 @@ export const MEMORY_COMMAND: NodeCommand = {
   subcommands: SUBCOMMANDS,
 };
 
-/** Its subcommands are all data commands. */
+/** OBJECT needs no functions here, because all of its subcommands are data commands. */
 export const OBJECT_COMMAND: NodeCommand = {
   name: 'object',
   group: 'generic',
