@@ -10,7 +10,7 @@ export const systemClock: Clock = {
   monoMs: () => performance.now(),
 };
 
-/** Node fires a longer timer immediately, so delays are capped at this (24 days). */
+/** Node fires a timer immediately if its delay is longer than this (24 days), so delays are capped. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
 const RESOLVED = Promise.resolve();

@@ -73,7 +73,7 @@ import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitializedNode } from './start/bootstrap.js';
 
-/** More calls than people and tools would make while the data directory is being opened. */
+/** This is more calls than people and tools would make while the data directory is being opened. */
 const EARLY_CALLS_MAX = 1000;
 
 export function createNode(ports: NodePorts, settings: NodeSettings, options: CreateNodeOptions = {}): Node {
@@ -317,7 +317,7 @@ class QuorateNode implements Node {
     const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
-    // The boot number may have been lost too. The wall clock is higher than any real boot count.
+    // The boot number may have been lost too, so use the wall clock time, which is higher than any real boot count.
     if (store.hasLostBatches)
       this.bootNumber = Math.max(this.bootNumber, Math.floor(this.ports.clock.wallMs()));
     store.putNodeValue(VALUE_INSTANCE, encodeText(instanceId));

@@ -36,7 +36,7 @@ const NAMES_MAX = 16;
 /** Far longer than a write takes on any working disk. */
 const LOG_WRITE_MS_MAX = 120_000;
 
-/** The only remaining reason when this process itself is ready. */
+/** The reason that is reported when this process is ready but the server's other processes aren't. */
 export const OTHER_PROCESSES_START = 'other processes of this server are still starting';
 
 export interface ReadinessDeps {
@@ -66,7 +66,10 @@ export class Readiness {
     );
   }
 
-  /** Makes startup finish at the same time whether or not anything runs health checks. */
+  /**
+   * Evaluates readiness during startup, so that the end of startup doesn't depend on whether anything runs health
+   * checks.
+   */
   poll(): void {
     if (this.isStarting) this.missing();
   }

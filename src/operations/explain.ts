@@ -183,7 +183,7 @@ class OptionalCalls {
     return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
   }
 
-  /** Adds the nodes' records of recent deletes to a removal. */
+  /** Explains why a key is gone, based on the removal and the nodes' records of recent deletes. */
   async trace(
     nodes: readonly Node[],
     { key, shard, leader }: Place,

@@ -197,7 +197,7 @@ class Following {
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
-        // The next attempt will find out why the token is no longer valid.
+        // READ_ONLY isn't reported here, because the next attempt finds out why the token is no longer valid.
         const isNews = error.message !== lastFailure || this.mirror.applied !== null;
         if (error.code !== 'READ_ONLY' && isNews) note(`${error.message}; retrying`);
         lastFailure = error.message;

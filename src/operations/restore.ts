@@ -52,7 +52,9 @@ const RECORD_MS = 1000;
 /** Keys that expire within this time may already have expired on a leader whose clock is ahead. */
 const CLOCK_MARGIN_MS = 60_000;
 
-/** The old cluster may have kept accepting writes after its last cut. */
+/**
+ * This many extra key versions are skipped, because the old cluster may have kept accepting writes after its last cut.
+ */
 const VERSION_MARGIN = 1_000_000_000;
 
 /** What the user has to do before the restore can resume. */
@@ -292,7 +294,7 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  // A placement is a hand-over, so it would wait for the hold.
+  // Restore placements first. Adding one is a hand-over, which would have to wait for the hold.
   if (job.former === null) await restorePlacements(job);
   return HandOverHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
 }

@@ -50,8 +50,8 @@ export interface ClusterSettings {
   /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;
   /**
-   * Whether leaders and replicas are moved to balance load, and how many key operations per second the busiest node
-   * needs for that.
+   * Whether leaders and replicas are moved to balance load, and the key operations per second that the busiest node
+   * must reach before they are.
    */
   readonly balancesLoad: boolean;
   readonly loadMin: number;
@@ -156,7 +156,7 @@ const OPERATIONS_PER_SECOND: Pick<Row, 'accepts' | 'read'> = {
   read: wholeNumber(1, 100_000_000),
 };
 
-/** An archive reports its progress once a minute. */
+/** The minimum is three minutes, because an archive reports its progress only once a minute. */
 const archiveLagMs = timeBetween(180_000, 31_536_000_000);
 const backupAgeMs = timeBetween(1000, 31_536_000_000);
 

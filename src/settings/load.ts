@@ -236,8 +236,8 @@ function readEnvironment(
 }
 
 /**
- * Takes the collector from OpenTelemetry's standard variables if no setting specifies one. A platform may set these
- * variables for all its programs, so an unusable value causes only a warning.
+ * Takes the trace collector's endpoint from OpenTelemetry's standard variables if no setting specifies one. A platform
+ * may set these variables for all its programs, so an unusable value causes only a warning.
  */
 function readOpenTelemetry(environment: SettingsSources['environment'], collector: Collector): void {
   const isOff =

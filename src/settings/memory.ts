@@ -12,7 +12,7 @@ import type { NodeSettings } from './schema.js';
 const MIB = 1024 * 1024;
 
 const FIXED_BYTES = 64 * MIB;
-/** A fraction of `memory.max`, less than half of the additional 15%. */
+/** The fraction of `memory.max` that is divided up here. It is less than half of the additional 15%. */
 const GROWING_RATIO = 1 / 16;
 
 /**

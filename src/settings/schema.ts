@@ -307,7 +307,10 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   limits: z
     .strictObject({
-      /** Higher values can block a busy node long enough to trigger elections. load.ts warns about that. */
+      /**
+       * The maximum size of a value. A higher limit can block a busy node long enough to trigger elections, so load.ts
+       * warns about it.
+       */
       valueBytesMax: z
         .int()
         .min(1)
@@ -334,7 +337,7 @@ export const nodeSettingsSchema = z.strictObject({
       grpcConnectionsMax: z.int().min(1).default(10_000),
       /** Concurrent calls per gRPC connection, including streams. */
       grpcStreamsMax: z.int().min(1).max(65_536).default(256),
-      /** One gRPC message, after decompression. */
+      /** The maximum size of one gRPC message, after decompression. */
       grpcMessageBytesMax: z
         .int()
         .min(MIB)

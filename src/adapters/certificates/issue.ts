@@ -2,7 +2,7 @@
  * Creates a CA certificate, and node and client certificates signed by that CA, along with their keys. Everything is in
  * PEM format.
  */
-// The next package requires this to be loaded first.
+// @peculiar/x509 requires this package to be loaded first.
 import 'reflect-metadata';
 import { createPrivateKey, randomBytes, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';

@@ -39,7 +39,7 @@ class LevelColdDisk implements ColdDisk {
     private readonly maxOpenFiles: number,
   ) {
     this.erased = rm(folder, { recursive: true, force: true });
-    // The first write reports the error. A node without a cold tier doesn't need the directory.
+    // Ignore the error here, because the first write reports it. A node without a cold tier doesn't need the directory.
     this.erased.catch(() => undefined);
   }
 

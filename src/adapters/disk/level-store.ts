@@ -32,7 +32,7 @@ const OPTIONS = {
   // LevelDB makes two system calls per block when it writes a table, and the log is only read in long ranges.
   blockSize: 64 * 1024,
 } as const;
-/** Used if the process's open file limit is high enough. */
+/** The maximum number of open files, if the process's open file limit is high enough. */
 const OPEN_FILES_MAX = 1000;
 const MISSING_FILE = /IO error: .*: No such file or directory$/;
 /** Records per call into LevelDB while scanning. */
@@ -43,8 +43,8 @@ const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
  * Returns the log's ports for a journal of this size. Under load, one drain of the journal fills LevelDB's write
- * buffer, so the buffer never holds two. A generation stays below the 100 MiB at which LevelDB starts moving tables to
- * the next level.
+ * buffer, so the buffer never holds the data of two drains. A generation stays below the 100 MiB at which LevelDB
+ * starts moving tables to the next level.
  */
 export function levelLog(
   journalBytes: number,
@@ -83,8 +83,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
 }
 
 /**
- * The methods that classic-level implements for abstract-level. Unlike the public methods, they still work after a
- * write.
+ * The batch methods that classic-level implements for abstract-level. Unlike the public methods, they still work after
+ * the batch has been written.
  */
 interface NativeBatch {
   _put(key: Uint8Array, value: Uint8Array): void;

@@ -24,8 +24,8 @@ const ERROR_KEY = 'quorate-error-bin';
 const LINGER_MS = 5_000;
 
 /**
- * A slow call gets its response this fraction of its timeout before the client's deadline, up to this many
- * milliseconds.
+ * A slow call is answered shortly before the client's deadline. The margin is `ANSWER_RATIO` of the call's timeout, but
+ * at most `ANSWER_MS_MAX`.
  */
 const ANSWER_RATIO = 0.1;
 const ANSWER_MS_MAX = 200;

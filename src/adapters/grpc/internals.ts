@@ -37,13 +37,13 @@ export function countHeaderGarbage(bytes: number): void {
   uncountedBytes += bytes;
   if (uncountedBytes < BALLAST_BYTES) return;
   uncountedBytes = 0;
-  // Never call `deref`, which would keep the buffers alive. V8 collects them long before there are this many.
+  // Never call `deref`, which would keep the buffers alive. V8 collects them long before the list is full.
   ballast = [...ballast.slice(-31), new WeakRef(Buffer.allocUnsafeSlow(BALLAST_BYTES))];
 }
 
 /**
- * Receives a request's bytes as they arrive, instead of grpc-js. The bytes bypass the stream's own buffer, where every
- * one-byte frame of a paused call would be an object that keeps a whole socket read in memory.
+ * Takes over from grpc-js in receiving a request's bytes as they arrive. The bytes bypass the stream's own buffer,
+ * where every one-byte frame of a paused call would be an object that keeps a whole socket read in memory.
  */
 export class RequestReader {
   private isPaused = true;

@@ -49,7 +49,7 @@ const BACKLOG = 1024;
 export const PREFACE_MS = 10_000;
 /** How long a connection may go without a required login. The Redis listeners use the same limit. */
 export const LOGIN_MS = 30_000;
-/** How many times logins are checked within that period. */
+/** How many times a connection's login is checked within the login timeout. */
 const LOGIN_CHECKS = 6;
 
 /** Each node has one connection to every node that it calls, and calls are rare. */
@@ -176,8 +176,8 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
 }
 
 /**
- * Requests are read before the login is checked, because some calls need no login, so they must be small. The
- * exceptions are a restore's keys and users.
+ * Some calls need no login, so requests are read before the login is checked, and must therefore be small. The
+ * exceptions are the requests that carry a restore's keys and users.
  */
 function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
@@ -238,7 +238,7 @@ interface Connection {
   readonly socket: Socket;
   /** Null until the connection has sent the HTTP/2 preface. */
   caller: Caller | null;
-  /** The number of consecutive checks at which it had no login. */
+  /** The number of consecutive checks at which the connection had no login. */
   checksWithoutLogin: number;
 }
 
@@ -307,8 +307,8 @@ export function acceptGrpcConnections(
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
     const connection = { socket, caller: null, checksWithoutLogin: 0 };
-    // One client port can be connected to two of this machine's addresses. One connection's calls must not get the
-    // other's login.
+    // The same client port can be connected to two of this machine's addresses. Close the older connection, so that one
+    // connection's calls never get the other's login.
     open.get(peer)?.socket.destroy();
     open.set(peer, connection);
     socket.once('close', () => {

@@ -101,7 +101,9 @@ interface MessageDescriptor {
   readonly nestedType: MessageDescriptor[];
 }
 
-/** protobuf.js names the entry type of `map<…> statuses` `Statuses`. Go's tools reject any name but `StatusesEntry`. */
+/**
+ * protobuf.js gives the entry type of `map<…> statuses` the name `Statuses`, but Go's tools require `StatusesEntry`.
+ */
 function fixMapEntries(encoded: Buffer): Buffer {
   const requireAsLoader = createRequire(createRequire(import.meta.url).resolve('@grpc/proto-loader'));
   const { FileDescriptorProto } = requireAsLoader('protobufjs/ext/descriptor') as {
@@ -129,7 +131,7 @@ export function protoFolders(): string[] {
   return [ownFolder(), path.join(path.dirname(healthPackage), 'proto')];
 }
 
-/** Searches upward, because `proto/` is in the package root, whose distance differs for built files and sources. */
+/** Searches upward for `proto/` in the package root, because built files and source files are at different depths. */
 function ownFolder(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {

@@ -82,7 +82,8 @@ export class ServerCall implements MessageReceiver {
     });
     stream.on('close', () => this.onClose());
     stream.on('end', () => {
-      // A reset without an error code also arrives as the end, and Node.js would keep the stream for its unsent output.
+      // A reset without an error code also triggers 'end'. Destroy the stream in that case, or Node.js would keep it
+      // for its unsent output.
       if (stream.closed) stream.destroy();
       else if (!this.isOver) this.input.add(EMPTY_BYTES, true);
     });
@@ -213,8 +214,7 @@ export class ServerCall implements MessageReceiver {
     this.input.stop();
     this.countOutput(-this.queuedBytes);
     this.releaseAnonymous();
-    // Expired calls count as resets. Otherwise, a short deadline would have the effect of a reset without its rate
-    // limit.
+    // Expired calls count as resets. Otherwise, a client could use short deadlines to bypass the rate limit on resets.
     if (!this.isFinished) this.connection.spend();
     this.handler?.onClose();
   }

@@ -106,7 +106,7 @@ export class GrpcServer {
       if (connection === undefined || connection.isCutOff) return void stream.resume();
       // grpc-js would respond to an unknown method on a stream that was reset, which throws an uncatchable error.
       if (stream.closed || stream.destroyed) return void stream.destroy();
-      // Node.js enforces the setting only after the client has acknowledged it.
+      // Node.js enforces `maxHeaderListSize` only after the client has acknowledged that setting.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
       // grpc-js ignores the HTTP method, and a HEAD request could never get a response body.
       if (headers[':method'] !== 'POST')

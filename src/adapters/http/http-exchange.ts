@@ -143,8 +143,8 @@ export class HttpExchange implements HttpRequest {
   ): HttpStream {
     const { response, request } = this;
     const { socket } = request;
-    // The connection closes with the stream. A pipelined response that is still waiting only finds out through the
-    // socket.
+    // Closing the stream also closes the connection. A pipelined response that is still waiting can detect that only
+    // through the socket.
     const onClose = (): void => handler.onClose();
     if (socket.destroyed) setImmediate(onClose);
     else socket.once('close', onClose);

@@ -188,7 +188,8 @@ class Connections {
     const connection = this.open.get(client);
     if (connection === undefined) return;
     connection.isBusy = isBusy;
-    // Requests without a login don't count as use, because a flood of them would make a new connection the oldest.
+    // Requests without a login don't mark a connection as recently used. Otherwise, a flood of them would make a new
+    // connection the least recently used one.
     if (connection.user === null) return;
     this.open.delete(client);
     this.open.set(client, connection);
@@ -223,7 +224,7 @@ function readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void)
   );
 }
 
-/** Searches upward, because the distance to the package root differs for built files and sources. */
+/** Searches upward for the package root, because built files and source files are at different depths. */
 function packageRoot(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   while (!existsSync(path.join(folder, 'proto', 'quorate')) && path.dirname(folder) !== folder)

@@ -47,7 +47,8 @@ export const TAG_BYTES = 16;
 /** Each key encrypts only one message, so a fixed nonce is safe. */
 const NONCE = new Uint8Array(12);
 /**
- * The listener's public key, followed by the encrypted payload: u32 node that generated the secret | the secret's key.
+ * The listener's public key, followed by the encrypted payload: the id of the node that generated the secret (u32) and
+ * the secret's key.
  */
 const SEALED_BYTES = PUBLIC_KEY_BYTES + 4 + SECRET_KEY_BYTES + TAG_BYTES;
 

@@ -179,11 +179,14 @@ function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
 
 /** The size of a shared segment. It fits one turn's small frames, or a checkpoint chunk (128 KiB) with its headers. */
 const SEGMENT_BYTES = 132 * 1024;
-/** One piece. With more, small frames would wait longer. */
+/** Only one piece is written ahead. With more, small frames would wait longer. */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
 /** Free segments to keep for later turns (2 MiB). */
 const FREE_SEGMENTS_MAX = 16;
-/** Otherwise, a socket that accepts everything immediately would hog the event loop until the whole queue is sent. */
+/**
+ * Without this limit, a socket that accepts everything immediately would block the event loop until the whole queue is
+ * sent.
+ */
 const PIECES_PER_TURN_MAX = 8;
 
 /** Bytes for the socket. */

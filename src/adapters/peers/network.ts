@@ -467,8 +467,8 @@ const ABSENT_BACKOFF_MS_MAX = 10_000;
 const STABLE_MS = 1000;
 
 /**
- * Excludes frames that have a body. Once forward frames use the slow lane, the segments ahead of them count toward
- * their total.
+ * The bytes that count toward a channel's queue limit, excluding frames that have a body. Once forward frames are in
+ * the `large` lane, the segments ahead of them count toward the forward channel's total.
  */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
@@ -537,8 +537,8 @@ class PeerLink {
   /** The last attempt reached a different node, which has the address now. */
   private foundOtherNode = false;
   /**
-   * Since when every connection attempt has found no process or a different node. Null if the last attempt found the
-   * right node.
+   * The time since which every connection attempt has found no process or a different node. Null if the last attempt
+   * found the right node.
    */
   private absentSinceMs: MonoMs | null = null;
   private cancelRetry: CancelTimer | null = null;

@@ -16,8 +16,9 @@ export function keepYoungGenerationSmall(): void {
 
 /**
  * Collects the old generation once it has grown, including its buffers, to three times its size after the last
- * collection. By default V8 goes by how fast the program produces garbage. A node streaming a checkpoint then collected
- * up to three times a second, at 20 to 50 ms of CPU time each, even though the garbage was only buffers.
+ * collection. By default, V8 schedules collections based on how fast the program produces garbage. With that default, a
+ * node streaming a checkpoint collected up to three times a second, at 20 to 50 ms of CPU time each, even though the
+ * garbage was only buffers.
  */
 export function collectOldGenerationRarely(): void {
   v8.setFlagsFromString('--heap-growing-percent=200');

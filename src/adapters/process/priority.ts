@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 
-/** A tenth of the normal weight. It only has an effect while the machine is busy. */
+/** This nice value gives a tenth of the normal CPU weight. It only has an effect while the machine is busy. */
 const START_NICE = 10;
 const START_MS = 4_000;
 /** Without privileges, the kernel accepts one change per 100 ms across all processes. */
@@ -62,7 +62,7 @@ export function lowerPriorityWhileStarting(group: Autogroup = autogroup): void {
   setTimeout(restore, START_MS).unref();
 }
 
-/** A tenth of the normal weight. */
+/** This nice value gives a tenth of the normal CPU weight. */
 const HELPER_NICE = 10;
 /**
  * Node starts the helpers before any other thread: one for delayed tasks, plus the default number of workers

@@ -71,7 +71,7 @@ const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',
 };
 
-/** For a write that failed because too many files were open, which isn't a disk problem. */
+/** The advice for a write that failed because too many files were open, which isn't a disk problem. */
 const NEXT_WITHOUT_FILES =
   'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container), then restart the node';
 

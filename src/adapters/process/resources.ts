@@ -83,9 +83,9 @@ export function readProcessFigures(): ProcessFigures {
 
 /** Enough for a node without clients: the program, log, checkpoints, listeners, and links to a few dozen nodes. */
 const RESERVED_MIN = 256;
-/** Higher limits reserve more, for clusters with many nodes. */
+/** With a higher open file limit, this fraction of it is reserved, for clusters with many nodes. */
 const RESERVED_RATIO = 1 / 16;
-/** Fractions of the reserved descriptors. */
+/** The fractions of the reserved descriptors that go to a store's files and to HTTP connections. */
 const STORE_RATIO = 1 / 2;
 const HTTP_RATIO = 1 / 4;
 const STORE_FILES_MAX = 1000;

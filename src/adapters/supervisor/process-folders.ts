@@ -50,7 +50,7 @@ export class ProcessFolders {
 
   /**
    * Called before each process start. A new process gets a copy of the first process's cluster secret. Returns whether
-   * the process must leave the cluster, because it is surplus or was when it last ran.
+   * the process must leave the cluster, because it is surplus now or was surplus when it last ran.
    */
   prepare(number: number, isSurplus: boolean): boolean {
     if (number === 1) return false;

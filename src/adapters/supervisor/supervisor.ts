@@ -188,7 +188,10 @@ export class Supervisor {
   }
 }
 
-/** Maximum connections that a process hasn't picked up yet. A process at this limit is stalled, and gets no more. */
+/**
+ * Maximum number of connections that a process hasn't picked up yet. A process at this limit is stalled, and gets no
+ * more connections.
+ */
 const PASSING_MAX = 1024;
 
 export interface ProcessEvents {

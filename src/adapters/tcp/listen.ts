@@ -17,8 +17,8 @@ const KEEP_ALIVE_MS = 300_000;
 const servers = new Map<string, Server>();
 
 /**
- * Returns whether a new connection is allowed, and closes it if not. `isPlain` means that it is unencrypted, so it can
- * be sent the reason.
+ * Returns whether a new connection is allowed, and closes it if not. `isPlain` means that the connection is
+ * unencrypted, so the reason for a rejection can be written to it.
  */
 export type Admit = (socket: Socket, isPlain: boolean) => boolean;
 

@@ -19,7 +19,9 @@ import { closeServer, listenOn, subjectOf, type Admit, type Protect } from './li
 /** The number of connections that can wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
 
-/** A client that has half-closed its connection still gets pending replies, until there has been none for this long. */
+/**
+ * A client that has half-closed its connection still gets pending replies, until no reply has been sent for this long.
+ */
 const HALF_OPEN_MS = 250;
 
 let nextStreamId = 1;
@@ -222,7 +224,7 @@ export class DirectWriter {
    */
   write(bytes: Uint8Array, length: number): number {
     const { socket } = this;
-    // A half-closed socket may have a timeout, which only writes through the stream reset.
+    // A half-closed socket may have a timeout, which is reset only by writes that go through the stream.
     if (
       socket.writableLength > 0 ||
       socket.destroyed ||

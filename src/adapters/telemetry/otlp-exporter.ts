@@ -100,7 +100,7 @@ function parsePairs(text = ''): Record<string, string> {
   return Object.fromEntries(pairs.map(([, name = '', value = '']) => [name, unescape(value.trim())]));
 }
 
-/** Errors identify a line only by its number, because it may contain a secret. */
+/** Errors identify a line only by its number, because the line may contain a secret. */
 function parseHeaders(text: string, file: string): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [i, line] of text.split('\n').entries()) {

@@ -23,7 +23,7 @@ export interface NodeTls {
   readonly http: Protect | null;
   /** The peer port. */
   readonly peer: Protect | null;
-  /** Takes the address as it appears in the settings. */
+  /** Returns the TLS wrapper for a RESP listener, given its address as it appears in the settings. */
   readonly respAt: (address: string) => Protect | null;
   readonly links: PeerTls | null;
   readonly callTls: (method: ControlMethod) => CallTls | null;

@@ -94,7 +94,7 @@ function lossOfReplicas(
 ): Promise<string | null> {
   const copies = Number(value);
   let loss: string | null = null;
-  // Only the cluster knows the number that was passed to `init`, and it may be lower than the current one.
+  // Only the cluster knows the replica count that was passed to `init`, which may be lower than the current count.
   if (action === 'reset')
     loss = isDefault ? null : `each shard goes from ${now} replicas back to the number set by \`init\``;
   else if (copies >= 1 && copies < Number(now))

@@ -92,7 +92,7 @@ async function canStop(run: CommandRun, node: number): Promise<number> {
   return answer.canStop ? EXIT.done : EXIT.failed;
 }
 
-/** Finds the node without asking the coordinator, so that this also works when there is no coordinator. */
+/** Finds the node without querying the coordinator, so that this also works when there is no coordinator. */
 async function showNode(run: CommandRun, id: number | undefined): Promise<void> {
   let status = await run.call('status', {});
   if (id !== undefined && id !== status.nodeId) {

@@ -18,7 +18,7 @@ interface PlaceOptions {
   readonly prefix?: string;
 }
 
-/** To choose a shard, the cluster reads the names of all keys. */
+/** The timeout is long because the cluster reads the names of all keys to choose a shard. */
 const CHANGE = { timeoutMs: 600_000 };
 const SHARD_HELP =
   'the shard to use (default: the shard that has most of the keys, or else one with few placements)';
@@ -104,7 +104,7 @@ function number(text: string): number {
   return Number(text);
 }
 
-/** Rules write a prefix with a trailing `*`, so accept that form too. */
+/** In rules, a prefix is written with a trailing `*`, so accept that form too. */
 function prefixOf(text: string): string {
   return text.replace(/\*$/, '');
 }

@@ -256,7 +256,7 @@ function isEqual({ replicas }: VerifyResponse): boolean {
   return replicas.every(({ verdict }) => verdict === 'equal');
 }
 
-/** Whether any replica that responded differs or is rotten. */
+/** Whether any replica that responded differs from the others or is corrupt. */
 function isUnequal({ replicas }: VerifyResponse): boolean {
   return replicas.some((replica) => hasAnswered(replica) && replica.verdict !== 'equal');
 }

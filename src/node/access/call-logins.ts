@@ -24,8 +24,8 @@ import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from
 import { describeCall, hideKeys, hideKeysInFailure, rightFor } from './call-rights.js';
 
 /**
- * Maximum number of distinct credentials on one connection, such as a proxy's. The login queue limits those that are
- * still being checked.
+ * Maximum number of distinct credentials on one connection, such as a connection from a proxy. Credentials that are
+ * still being checked are limited by the login queue instead.
  */
 export const LOGINS_MAX = 64;
 /** Maximum number of calls on one connection that can wait for the same login. */

@@ -125,7 +125,7 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
       hot: response.hot.map((row) => withoutKey(row, user)),
       big: response.big.map((row) => withoutKey(row, user)),
     }),
-    // Arguments mix keys and values, and are truncated.
+    // Arguments mix keys and values and are truncated, so they are shown only to users who may read all keys.
     slowCommands: (response, user) => {
       if (mayReadAll(EMPTY_BYTES, user)) return response;
       return {

@@ -375,7 +375,8 @@ export interface Traffic {
   readonly bytesOf: (group: GroupId) => number;
   readonly leaderOf: (group: GroupId) => NodeId;
   /**
-   * A node's bandwidth limit for sending and for receiving. The coordinator assumes that all nodes have its own limit.
+   * A node's bandwidth limit for sending and for receiving. The coordinator assumes that all nodes have the same limit
+   * as its own node.
    */
   readonly bytesPerSecond: number;
 }

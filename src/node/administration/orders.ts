@@ -37,8 +37,8 @@ import { successorOf } from '../replicas/replica-replacement.js';
 /** How often to check whether a change has taken effect. */
 const POLL_MS = 5;
 /**
- * A change needs a quorum and a few disk writes. After this timeout the coordinator gets a response regardless, and
- * retries.
+ * A change needs a quorum and a few disk writes. After this timeout, the coordinator gets a response even if the change
+ * hasn't finished, and retries.
  */
 const CHANGE_MS = 3_000;
 

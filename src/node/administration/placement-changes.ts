@@ -48,7 +48,7 @@ const CALL_MS = 600_000;
 const PLAN_PATIENCE_MS = CALL_MS / 2;
 /** A change fails when a shard makes no progress for this long. */
 const SHARD_PATIENCE_MS = 10_000;
-/** How long a finished change waits for the other nodes to get the map. */
+/** How long to wait for the other nodes to receive the map after a change has finished. */
 const NODES_PATIENCE_MS = 3000;
 const READ_MS = 2000;
 const RETRY_MS = 50;

@@ -37,7 +37,10 @@ export interface SelfDrainDeps {
  */
 export class SelfDrain {
   private notBeforeMs: MonoMs = 0;
-  /** Since when this node has needed a drain and all other nodes have been healthy. Null if either is false. */
+  /**
+   * The time since which this node has needed a drain and all other nodes have been healthy. Null if either condition
+   * is false.
+   */
   private dispensableSinceMs: MonoMs | null = null;
 
   constructor(private readonly deps: SelfDrainDeps) {}

@@ -112,7 +112,10 @@ export class CutTaker {
     );
   }
 
-  /** A home that was retired before the cut had no commit record left, so its prepared parts are aborted. */
+  /**
+   * Returns a failure if the round is missing a transaction's home shard. A home that was retired before the cut
+   * doesn't count: it had no commit record left, so its prepared parts are aborted.
+   */
   private missingHome({ shards }: Round, before: MetaState): ControlFailure | null {
     const homes = new Set([...shards.values()].flatMap((shard) => shard.homes));
     const missing = [...homes].find((id) => !shards.has(id) && shardWithId(before, id) !== undefined);

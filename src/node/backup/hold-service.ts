@@ -61,7 +61,7 @@ export class HoldService {
     };
     const known = find(before);
     const open = openHandOver(before);
-    // Otherwise, overlapping restores could block the hand-over forever.
+    // Grant no new hold while a hand-over is waiting. Otherwise, overlapping restores could block it forever.
     if (
       known === undefined &&
       action === 'take' &&

@@ -41,8 +41,8 @@ export class LogReads {
   private keptShards: readonly GroupId[] = [];
   private reviewedAtMs: MonoMs = 0;
   /**
-   * Caches entries that span several pages, so that each is read from disk only once. The total size is limited to that
-   * of the largest possible entry.
+   * Caches entries that span several pages, so that each is read from disk only once. The cache's total size is limited
+   * to the size of the largest possible entry.
    */
   private readonly large = new Map<Replica, { entry: Entry; untilMs: MonoMs }>();
 

@@ -165,7 +165,10 @@ export class RedisOperations implements NodeOperations, NodeService {
     return isKnown ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
   }
 
-  /** Key counts can be summed only if this value is the same for all of them and isn't `IN_FLUX`. */
+  /**
+   * Key counts can be summed only if they were all taken with the same value from this method, and that value isn't
+   * `IN_FLUX`.
+   */
   private routingOf(replicas: readonly Replica[]): number {
     const { map } = this.deps.view;
     const followsMap = ({ group, machine }: Replica): boolean => {
@@ -278,7 +281,7 @@ function outputLimits({ limits }: NodeSettings): string {
 const ANSWER_MS_MAX = 200;
 /** A shard has applied a hand-over that the node's map doesn't have, or the other way around. */
 const IN_FLUX = 0;
-/** A survey that overlaps the commit of a hand-over is repeated. */
+/** The delay before a survey is repeated because it overlapped a hand-over's commit. */
 const REPEAT_MS = 20;
 const REPEATS_MAX = 10;
 

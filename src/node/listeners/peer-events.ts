@@ -84,8 +84,7 @@ export class PeerEvents implements PeerHandlers {
     }
     const wasUp = relays.onLinkDown(node);
     gateway.onLinkDown(node);
-    // Otherwise this link never came up. The peer's own link may still be up, and the peer is waiting for replies on
-    // it.
+    // If this link never came up, the peer's own link may still be up, and the peer is waiting for replies on it.
     if (wasUp) forwardServer.onLinkDown(node);
     gossip.onLinkDown(node);
     bus.onLinkDown(node);

@@ -30,8 +30,9 @@ import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls
 const REFILL_MS = 60_000;
 const BURST = 20;
 /**
- * Clients or normal load can produce some kinds of events without limit. The balancer limits its own rate, and each of
- * its decisions needs an event.
+ * Event kinds with their own burst allowance. Clients or normal load can produce some kinds without limit, so those get
+ * a small allowance. The balancer gets a large one, because it limits its own rate and each of its decisions needs an
+ * event.
  */
 const OTHER_BURSTS: Partial<Record<ClusterEventKind, number>> = {
   checkpoint: 3,

@@ -50,7 +50,7 @@ export class NodeEvents {
     this.checkDisk();
   }
 
-  /** Skips the meta group. Events cause its checkpoints, so those must not cause more events. */
+  /** Skips the meta group. Recording events causes its checkpoints, so those checkpoints must not cause more events. */
   private newlyCheckpointed(): GroupId[] {
     const groups: GroupId[] = [];
     for (const replica of this.deps.host.all()) {
@@ -132,7 +132,7 @@ export class MemberEvents {
     for (const node of down) {
       if (this.silentSinceMs.has(node)) continue;
       down.delete(node);
-      // Otherwise it was removed.
+      // A node that isn't alive at this point was removed from the cluster.
       if (liveness.isAlive(node)) events.record('node_back', `node ${node} is responding again`, { node });
     }
   }

@@ -13,7 +13,7 @@ import type { Answers } from './cluster-figures.js';
 import { sampleKeySizes } from './key-sizes.js';
 import type { KeySampling } from './node-figures.js';
 
-/** Split between all shards that the node leads, so that a sample takes a few milliseconds. */
+/** The sample size, divided among all shards that the node leads, so that sampling takes a few milliseconds. */
 const SAMPLE_KEYS_MAX = 4096;
 /** Requests and scrapes reuse a sample for this long. */
 const SAMPLE_KEPT_MS = 5_000;

@@ -147,7 +147,7 @@ export class HandOverMemory implements CopyMemory {
   whyOutOfMemory(): string | null {
     const inputs = this.inputs();
     if (inputs === null) return null;
-    // Once the copy is running, only data that has actually arrived can abort it.
+    // Once the copy is running, ignore the estimate. Only data that has actually arrived can cause an abort.
     const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
     // A shard without a report would count as full, and a new coordinator has few reports at first.
     const shares = inputs.shares.filter(({ group }) => inputs.uses.has(group));

@@ -122,8 +122,8 @@ export class Lifecycle {
     if (this.busy.has(group)) return;
     const old = host.replica(group);
     if (to <= store.tombstoneOf(group)) {
-      // The replica was replaced by a successor, which is gone too. Without a message from this node, it would remain a
-      // member forever.
+      // The replica was replaced by a successor, which is gone too. Without a message from this node, the replica would
+      // remain a member forever.
       if (old === null && message.type === 'heartbeat') this.askForSuccessor(group, message, from);
       return;
     }
@@ -465,10 +465,10 @@ export class Lifecycle {
 }
 
 /**
- * Whether the replica existed on this node before and was lost with the disk. There are two signs. Its leader may send
- * a commit index, which a leader does only up to what the replica has acknowledged. Or the local suspect replica may
- * list it as a member on this node, which can only come from the lost replica's records, because a suspect replica
- * accepts no entries.
+ * Whether the replica existed on this node before and was lost with the disk. There are two signs of that. First, its
+ * leader may send a commit index, and a leader never sends one beyond what the replica has acknowledged. Second, the
+ * local suspect replica may list it as a member on this node. That information can only come from the lost replica's
+ * records, because a suspect replica accepts no entries.
  */
 function wasHere(message: Message, old: Replica | null): boolean {
   if (message.type === 'heartbeat' && message.commit > 0) return true;

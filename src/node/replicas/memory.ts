@@ -257,7 +257,10 @@ export class Memory {
     }
   }
 
-  /** A shard's leader shares which items are being read, so that the next leader doesn't evict them. */
+  /**
+   * Receives statistics from a shard's leader about which items are being read, so that the next leader doesn't evict
+   * them.
+   */
   onAccessStats(group: GroupId, hashes: Uint32Array): void {
     const replica = this.deps.host.replica(group);
     if (replica !== null && !replica.serves) replica.machine.memory?.evictor?.onAccessStats(hashes);
@@ -382,7 +385,8 @@ export class Memory {
 }
 
 /**
- * These are estimates that assume strays resemble the shard's own keys. A stray can move to disk, but is never evicted.
+ * Estimates the memory used by strays and by evictable keys, assuming that strays resemble the shard's own keys. A
+ * stray can move to disk, but is never evicted.
  */
 function partsOfCharge(
   machine: Machine,

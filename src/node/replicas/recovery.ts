@@ -268,7 +268,7 @@ interface Missing {
   readonly members: GroupMembers;
 }
 
-/** For a node that is becoming a member. The caller flushes the store. */
+/** Creates the replicas of a node that is becoming a member. The caller flushes the store. */
 export function createFirstReplicas(nodeId: NodeId, state: MetaState, store: LogStore): RecoveredGroup[] {
   const missing = missingReplicas(nodeId, state, store);
   const isNew = ({ group, replica, members }: Missing): boolean =>
@@ -281,7 +281,7 @@ export function createFirstReplicas(nodeId: NodeId, state: MetaState, store: Log
   return [...created, ...createSuspects(missing, store)];
 }
 
-/** For a node that was a member before this start. The caller flushes the store. */
+/** Creates the missing replicas of a node that was a member before this start. The caller flushes the store. */
 export function createLostReplicas(nodeId: NodeId, state: MetaState, store: LogStore): RecoveredGroup[] {
   return createSuspects(missingReplicas(nodeId, state, store), store);
 }

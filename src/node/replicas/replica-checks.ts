@@ -34,7 +34,7 @@ const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
 const SEARCH_MS = 1_000;
 /** How long a replica may take to reach the index. */
 const WAIT_MS = 5_000;
-/** Extra time for a rehash. This is several times what a slow-paced rehash takes. */
+/** Extra time allowed for a rehash, per item. This is several times what a slow-paced rehash takes. */
 const REHASH_MS_PER_ITEM = 0.2;
 const REHASH_MS_PER_BYTE = 0.0004;
 const WAIT_MS_MAX = 600_000;
@@ -66,7 +66,7 @@ export class ReplicaChecks {
   private readonly incomplete = new Set<GroupId>();
   /** The last `FENCES_MAX` times that each group's local replica was fenced. */
   private readonly fencedAtMs = new Map<GroupId, MonoMs[]>();
-  /** Replicas that should have been fenced but had reached that limit. */
+  /** Replicas that should have been fenced but had already reached `FENCES_MAX`. */
   private readonly spared = new WeakSet<Replica>();
   private readonly fenced: Counter;
   private readonly startedAtMs: MonoMs;

@@ -24,7 +24,7 @@ import type {
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
 
-/** Added to the other node's own timeout. */
+/** How much longer this node waits for a response than the other node's own timeout. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;
@@ -33,7 +33,7 @@ const AGE_CHECK_MS = 5000;
 
 /** A checkpoint must save this multiple of its own cost at the next restart, because that restart may never happen. */
 const GAIN_MIN = 2;
-/** Checkpoints by gain use at most one percent of the node's time. */
+/** Checkpoints that are started to speed up a restart use at most one percent of the node's time. */
 const REST_PER_COST = 100;
 const GAIN_CHECK_MS = 1000;
 

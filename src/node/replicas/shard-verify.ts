@@ -32,7 +32,7 @@ import type { NodeCalls } from '../cluster/node-calls.js';
 /** Time between attempts to append a mark. */
 const RETRY_MS = 100;
 const MARK_CALL_MS = 3000;
-/** Added to the other node's own timeout. */
+/** How much longer this node waits for a response than the other node's own timeout. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;

@@ -24,7 +24,7 @@ export class DataFolder {
   private readonly space: DiskGuard;
   private readonly presence: FolderGuard;
   private stopped = false;
-  /** The version that FORMAT should have, and whether it is being written. */
+  /** The version that the FORMAT file should have. */
   private formatVersion = 0;
   private isRaisingFormat = false;
 

@@ -41,9 +41,11 @@ import { checkFile, cipherNameOf, type Target } from './target.js';
 const FIRST_PAUSE_MS = 45;
 /** A node's timer can fire late, so the node gets only this fraction of the maximum pause. */
 const TIMER_SHARE = 0.9;
-/** Checkpoint copying is interrupted this often to fetch the logs, so that the nodes don't have to retain much log. */
+/**
+ * Checkpoint copying is interrupted this often to fetch the logs, so that the nodes don't have to retain many entries.
+ */
 const CATCH_UP_MS = 30_000;
-/** One tenth of the time for which nodes retain logs. */
+/** How often the request to retain logs is renewed. This is one tenth of the time for which nodes retain them. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
 /** How many times one cut may find that the same shard's log is gone. */

@@ -10,7 +10,7 @@ import type { Target } from './target.js';
 
 const POLL_MS_MIN = 10;
 const POLL_MS_MAX = 250;
-/** Many times longer than checkpointing the largest shard takes. */
+/** This is many times longer than it takes to checkpoint the largest shard. */
 const CHECKPOINT_MS_MAX = 1_800_000;
 
 type Page = ControlMethods['backupRead']['response'];

@@ -19,7 +19,7 @@ import {
 } from './manifest.js';
 import { chooseManifest, missingFiles, requireKnownVersion, type Catalog, type Target } from './target.js';
 
-/** There is a gap between two cuts if their distance exceeds both this many intervals and this time. */
+/** There is a gap between two cuts if the time between them exceeds both this many intervals and the minimum below. */
 const GAP_INTERVALS = 3;
 const GAP_MS_MIN = 10_000;
 

@@ -7,7 +7,7 @@ import type { ControlMethods } from '../../ports/index.js';
 import type { OnProgress } from '../progress.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
-/** A quarter of the time after which the cluster lets a hold expire. */
+/** How often the hold is renewed. This is a quarter of the time after which the cluster lets a hold expire. */
 const RENEW_MS = 15_000;
 const POLL_MS = 250;
 const WAIT_MS_MAX = 600_000;

@@ -62,7 +62,7 @@ export async function readShard(
 ): Promise<void> {
   const { adapters } = target;
   const store = adapters.openColdStore();
-  // The checkpoint replaces the seed and the slots.
+  // The seed and the slots are placeholders, because the checkpoint replaces them.
   const kv = createKv({
     ...{ hashSeed: 0, firstSlot: 0, lastSlot: 0 },
     valueBytesMax: APPLY_VALUE_BYTES_MAX,

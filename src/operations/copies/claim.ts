@@ -23,7 +23,7 @@ export const FOLLOWING = 'it follows ';
 
 export interface ClaimOptions {
   /**
-   * Shown to rejected clients and in `quorate status`. A command with the same reason and choice resumes an earlier
+   * Shown to rejected clients and in `quorate status`. A command with the same `reason` and `choice` resumes an earlier
    * run.
    */
   readonly reason: string;
@@ -168,7 +168,8 @@ export class Claim {
           throw new QuorateError('REFUSED', 'clients are writing to the cluster', { next: options.advice });
         }
       }
-      // Store this before the first write, so that the cluster remembers it no matter how it becomes writable.
+      // Store the source's name before the first write, so that the cluster remembers it no matter how it becomes
+      // writable.
       if (options.follows !== undefined && !this.hasMarked)
         await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;

@@ -10,9 +10,9 @@ import { ExportReader, MalformedExport } from './json-lines.js';
 /** Input is read in slices of this size, because decompression can expand it a hundredfold. */
 const SLICE_BYTES = 256 * 1024;
 const RDB_FIRST_BYTES = Buffer.from('RV');
-/** A command, a timestamp annotation, or a manifest's first word. */
+/** An append-only file starts with a command, a timestamp annotation, or a manifest's first word. */
 const AOF_FIRST_BYTES = Buffer.from('*#f');
-/** A snapshot that a server has streamed, as to `redis-cli --rdb -`, ends with this marker. */
+/** A snapshot that a server has streamed, for example to `redis-cli --rdb -`, ends with this marker. */
 const END_MARKER = /^[0-9a-f]{40}$/;
 const END_MARKER_BYTES = 40;
 /** With this many hashed slots in use, a gap of this size practically never occurs by chance. */
@@ -40,7 +40,7 @@ export async function* entriesOf(
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
-    // Valkey can reuse a replication snapshot as the base, so only the name shows what it is.
+    // Valkey can reuse a replication snapshot as an append-only file's base, so only the file name identifies a base.
     if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {

@@ -59,7 +59,7 @@ export class Mirror {
   isUrgent = false;
   /** The keys that had several pieces when they were last read, identified by `largeIdOf`. */
   private readonly large = new Set<string>();
-  /** On the target's clock. */
+  /** When large collections are next due to be copied, on the target's clock. */
   private largeDueMs = 0;
   private largeSpentMs = 0;
   /** Changed keys by database, as strings with one character per byte. */

@@ -24,7 +24,8 @@ export class FolderStore {
   async list(): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
     for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
-      // Other entries may be plain files, or may be deleted concurrently. An unreadable backup is an error, though.
+      // An entry may be a plain file, or may be deleted concurrently. A backup directory that can't be read is an
+      // error.
       const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES'])];
       for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
         const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);

@@ -156,7 +156,7 @@ export function findServers(folders: readonly string[]): number[] {
   return servers.filter(({ parent }) => !servers.some(({ pid }) => pid === parent)).map(({ pid }) => pid);
 }
 
-/** Shuts them down gracefully, and kills those that take too long. */
+/** Shuts down the servers with these data directories gracefully, and kills those that take too long. */
 export async function stopServers(folders: readonly string[]): Promise<void> {
   const endMs = performance.now() + STOP_MS_MAX;
   signalServers(folders, 'SIGTERM');
@@ -171,7 +171,7 @@ export function signalServers(folders: readonly string[], signal: NodeJS.Signals
     try {
       process.kill(pid, signal);
     } catch {
-      // It has just exited.
+      // The process has just exited.
     }
   }
 }
@@ -193,6 +193,6 @@ function realPath(folder: string): string {
   try {
     return realpathSync(folder);
   } catch {
-    return path.resolve(folder); // a node in memory creates no directory
+    return path.resolve(folder); // an in-memory node creates no directory
   }
 }

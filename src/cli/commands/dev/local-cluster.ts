@@ -379,8 +379,8 @@ const PARENT_POLL_MS = 500;
 const SAME_SIGNAL_MS = 500;
 
 /**
- * Is notified of Ctrl-C, SIGTERM and a closed terminal. Under `npm start` it is also notified when npm's shell exits,
- * because that shell doesn't forward signals.
+ * Receives notifications of Ctrl-C, SIGTERM and a closed terminal. Under `npm start` it is also notified when npm's
+ * shell exits, because that shell doesn't forward signals.
  */
 export interface EndWatcher {
   /** Called for the first request to stop. */
