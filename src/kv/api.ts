@@ -90,8 +90,8 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Runs the read at the time `stampMs`: for a read that comes right before an entry with that timestamp. Never
-   * returns 'needs_time'.
+   * Runs the read as of `stampMs`, for a read that comes right before an entry with that timestamp. Never returns
+   * 'needs_time'.
    */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
@@ -106,11 +106,14 @@ export interface Kv extends StateMachine, ValueLengths {
   continueRead(): ReadStatus;
   /** Drops the paused read, if there is one. */
   cancelRead(): void;
-  /** At most `countMax` items that are expired at `nowMs`, for a `reap` command. Returns the same ones until they are reaped. */
+  /**
+   * Returns at most `countMax` items that are expired at `nowMs`, for a `reap` command. Returns the same items until
+   * they are reaped.
+   */
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[];
   /**
-   * Writes one `reap` command for those items; returns their number (with 0 nothing is written). The entry's timestamp
-   * must be `nowMs` or later.
+   * Writes one `reap` command for those items, and returns their number. Writes nothing if there are none. The entry's
+   * timestamp must be `nowMs` or later.
    */
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
   /** A lower bound of when the next item expires (ms, log time); Infinity when no item has an expiry. */
@@ -138,7 +141,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by placed keys that are never evicted. */
   readonly queueBytes: number;
-  /** The shard's share of the transactions across shards. A snapshot replaces the object. */
+  /** The shard's state for cross-shard transactions. Loading a snapshot replaces the object. */
   readonly transactions: ShardTransactions;
   /** The hash of the key `bytes[start, end)`. */
   hash(bytes: Uint8Array, start: number, end: number): number;
@@ -176,8 +179,9 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
   /**
-   * Finds the item that an event of the feed wrote, unless a later change replaced it. Fills `into`, which is valid until
-   * the state changes. The event must be newer than the last hand-over: a key from another shard may match an older one.
+   * Finds the item that a feed event wrote, unless a later change replaced it. Fills `into`, which is valid until the
+   * state changes. The event must be newer than the last hand-over, because a key from another shard may match an older
+   * event.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */

@@ -481,7 +481,7 @@ function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCo
 }
 
 const SLOTS = 16_384;
-/** The ghost list is kept as the sums of blocks of this many evictions. */
+/** The ghost list stores only a byte total for each block of this many evictions. */
 const BLOCK_KEYS = 32;
 const BLOCKS = 512;
 

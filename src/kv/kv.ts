@@ -67,7 +67,7 @@ const SHORT_READ_STEPS_MAX = 1000;
 /** Each command in an entry follows its u32 length. */
 const LENGTH_BYTES = 4;
 
-/** An entry whose requests haven't all run yet. */
+/** An entry that still has requests to run. */
 interface RunningEntry {
   readonly data: Uint8Array;
   readonly results: EntryResults | null;

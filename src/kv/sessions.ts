@@ -44,7 +44,7 @@ export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
  * session). This keeps inactive sessions from blocking active ones.
  */
 export const SESSION_SHARE_BYTES = 64 * 1024;
-/** While the memory for long replies is full, long replies of this age are dropped. */
+/** While the memory for long replies is full, long replies are dropped once they reach this age. */
 export const LONG_REPLY_KEPT_MS = 60_000;
 /** A reply up to this length, such as a stream id or an error, is kept even if the memory for long replies is full. */
 const ALWAYS_KEPT_BYTES_MAX = 128;
@@ -57,8 +57,8 @@ const REFUSAL = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
- * Until the next sweep, sessions share this many unused slots for replies. A pipelining client fills and empties its window in
- * every round trip, and would otherwise have its arrays allocated again each time.
+ * Until the next sweep, sessions share this many unused reply slots. A pipelining client fills and empties its window
+ * in every round trip, so its arrays would otherwise be reallocated each time.
  */
 const SPARE_PLACES = 8192;
 

@@ -1,10 +1,10 @@
 /**
  * The work budget of one request (docs/decisions/0072-work-budget.md). Scripts, transactions and the commands that they
- * run all draw on it.
+ * run are all charged to it.
  *
  * Work is counted in steps, never in time, so every replica stops a request at the same point. A step is one Lua
- * instruction, or about 10 ns of other work. The limits and all charges decide results: changing them needs a new cluster
- * version.
+ * instruction, or about 10 ns of other work. The limits and all charges affect command results, so changing them
+ * requires a new cluster version.
  */
 import type { StoredItem } from './table/item.js';
 import { DEFERRED_DIGEST_BYTES_MAX } from './table/large-items.js';
@@ -141,7 +141,10 @@ export class WorkBudget {
 /** Enough for a script or a transaction of about a hundred commands. */
 const FREE_STEPS = 50_000;
 const DEBT_STEPS_MAX = 3 * REQUEST_STEPS_MAX;
-/** Faster than any CPU, so a client that waits for its replies never hits the limit. */
+/**
+ * The rate at which debt is paid off. It is faster than any CPU, so a client that waits for its replies never hits the
+ * limit.
+ */
 const PAID_STEPS_PER_MS = 500_000;
 
 export const WORK_LIMITS = {
@@ -179,42 +182,42 @@ export class WorkDebt {
 // A cost may depend only on replicated state, never on a replica's memory layout, caches or checkpoints. `npm run
 // bench -- scripts` shows how long a step really takes.
 
-/** Starting a command inside a transaction or a script. */
+/** The cost of starting a command inside a transaction or a script. */
 export const NESTED_COMMAND_STEPS = 50;
-/** Decoding and inspecting one command argument. */
+/** The cost of decoding and inspecting one command argument. */
 export const ARGUMENT_STEPS = 4;
-/** Throwing and catching the error of a command inside a transaction or a script. */
+/** The cost of throwing and catching a command's error inside a transaction or a script. */
 export const REJECTION_STEPS = 400;
-/** Replacing a table with an empty one. */
+/** The cost of replacing a table with an empty one. */
 export const CLEAR_STEPS = 2000;
-/** Keeping the old table for a rollback, which means that the new table needs fresh memory. */
+/** The cost of keeping the old table for a rollback, which means that the new table needs fresh memory. */
 export const DETACH_STEPS = 5000;
-/** Updating one key prefix rule when a database is flushed or swapped. */
+/** The cost of updating one key prefix rule when a database is flushed or swapped. */
 export const RULE_STEPS = 30;
-/** Starting a scan, which sorts a page of the index. */
+/** The cost of starting a scan, which sorts a page of the index. */
 export const SCAN_START_STEPS = 1000;
 const LOOKUP_STEPS = 25;
 const SCAN_ITEM_STEPS = 30;
 const WRITE_STEPS = 75;
-/** Reading or writing a record of the cold tier. */
+/** The cost of reading or writing a cold tier record. */
 const DISK_STEPS = 3000;
 
-/** Reading, copying or hashing this many bytes. */
+/** The cost of reading, copying or hashing this many bytes. */
 export function stepsForBytes(bytes: number): number {
   return Math.ceil(bytes / 8);
 }
 
-/** Checking the slot of a key, or hashing it. */
+/** The cost of checking a key's slot, or of hashing the key. */
 export function stepsForKey(keyBytes: number): number {
   return (keyBytes + 3) >>> 2;
 }
 
-/** Looking up a key, without reading a cold value. */
+/** The cost of looking up a key, without reading a cold value. */
 export function stepsForLookup(keyBytes: number, isCold: boolean): number {
   return LOOKUP_STEPS + 2 * stepsForKey(keyBytes) + (isCold ? DISK_STEPS : 0);
 }
 
-/** Reading the value of a cold item. */
+/** The cost of reading a cold item's value. */
 export function stepsForLoad(item: StoredItem): number {
   return stepsForBytes(contentBytes(item));
 }

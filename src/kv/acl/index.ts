@@ -31,7 +31,7 @@ interface KeyPattern {
   readonly isPrefix: boolean;
 }
 
-/** One list of rules: a role, a selector, or a user's own. */
+/** One list of rules: a role, a selector, or a user's own rules. */
 export class Grant {
   private readonly commandRules: readonly string[];
   private readonly keys: readonly KeyPattern[];
@@ -107,7 +107,7 @@ function keyPatternOf(rule: string): KeyPattern {
   return { uses, glob: new Glob(encodeUtf8(pattern)), isPrefix: /^[^*?[\\]*\*$/.test(pattern) };
 }
 
-/** All grants of a user. A command may run if one of them allows it with all its keys. */
+/** All of a user's grants. A command may run if a single grant allows both the command and all of its keys. */
 export class Permissions {
   readonly allowsEverything: boolean;
   /** One line per grant, with its rules separated by spaces. */

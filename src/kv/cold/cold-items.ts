@@ -19,7 +19,8 @@ const TURN_RECORDS = 256;
 const NO_HASH = -1;
 
 /**
- * Items from different shards may have the same version. Their order must not depend on which a replica stored first.
+ * Items from different shards may have the same version. Their order must not depend on which item a replica stored
+ * first.
  */
 function inRecordOrder(a: Item, b: Item): number {
   return (

@@ -40,7 +40,7 @@ class FilterPage {
   readonly hashes = new Uint32Array(PAGE_SLOTS);
   /** 0 for a free slot. */
   readonly stamps = new Uint16Array(PAGE_SLOTS);
-  /** Null until one of its records expires. */
+  /** Null until one of the page's records has an expiry. */
   dueSeconds: Uint32Array | null = null;
   /** No record of the page is due before this. */
   leastSeconds = Infinity;

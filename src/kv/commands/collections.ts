@@ -216,8 +216,9 @@ export function* openFirst<C extends Collection>(
 /** The client's node encodes a reply in one event loop turn, so the element count is limited as well as the size. */
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
- * gRPC and HTTP can't put elements back, so the reply to a pop must fit into a gRPC message of the default size, where each
- * element may take `FRAMING_BYTES` more. The first element is exempt, or it would block its queue.
+ * The gRPC and HTTP APIs can't put elements back, so a pop's reply must fit into a gRPC message of the default size,
+ * counting up to `FRAMING_BYTES` of overhead per element. The first element is exempt, because an oversized element
+ * would otherwise block its queue.
  */
 const POP_BYTES_MAX = 15 * 1024 * 1024;
 const FRAMING_BYTES = 8;

@@ -98,7 +98,10 @@ export class CommandContext implements CollectionHost {
   args: Arguments = this.decodedArgs;
   isWrite = false;
   out = new ByteWriter();
-  /** For a read, the leader's clock, which decides about expiry together with the applied timestamp. In `apply` both are equal. */
+  /**
+   * For a read, the leader's clock, which determines expiry together with the applied timestamp. In `apply`, the two
+   * are equal.
+   */
   nowMs = 0;
   /** How far the shard's time is ahead of the wall clock, in milliseconds: from the entry for a write, from `local` for a read. */
   aheadOfWallMs = 0;
@@ -124,9 +127,9 @@ export class CommandContext implements CollectionHost {
   resultAt = 0;
   /** Number of elements, fields, values and scores in that result so far. */
   replyElements = 0;
-  /** The running command has `putBack`. */
+  /** Whether the running command has `putBack`. */
   isPop = false;
-  /** The running command has `growth: null`. */
+  /** Whether the running command has `growth: null`. */
   needsNoMemory = false;
 
   readonly usedKeys = new UsedKeys();
@@ -142,7 +145,7 @@ export class CommandContext implements CollectionHost {
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the table hasn't been used since. */
   private lookedUp: Collection | null = null;
-  /** The running command has begun to change a stored collection. */
+  /** Whether the running command has begun to change a stored collection. */
   private isEditing = false;
   private keptScratch = EMPTY_BYTES;
   private largeScratch: Uint8Array | null = null;
@@ -161,7 +164,8 @@ export class CommandContext implements CollectionHost {
     this.scriptKey = EMPTY_BYTES;
     this.largeScratch = null;
     this.state.isDraining = false;
-    // Reads keep their generator, or SRANDMEMBER would repeat itself until the next write.
+    // Reads keep their random number generator. Otherwise SRANDMEMBER would return the same members until the next
+    // write.
     if (this.local === null) this.prng = null;
     else this.aheadOfWallMs = this.local.aheadOfWallMs;
   }
@@ -520,7 +524,8 @@ export class CommandContext implements CollectionHost {
     visit: (c: CommandContext, subject: T, i: number) => boolean | void,
     finish: (c: CommandContext, subject: T) => RestOfWork,
   ): RestOfWork {
-    // Whether it returns a generator must not depend on where a replica pauses, since scripts are charged for one.
+    // Whether this method returns a generator must not depend on where a replica pauses, because scripts are charged
+    // for each generator.
     if (to - from > SHORT_ARGUMENTS_MAX || !this.isShort)
       return this.repeatPausing(subject, from, to, visit, finish);
     for (let i = from; i < to; i++) if (visit(this, subject, i) === false) break;

@@ -249,7 +249,8 @@ function categoriesOf(flags: readonly string[], others: readonly string[]): stri
 /** Maximum number of arguments for a command on keys or channels, or for a script. */
 export const DATA_ARGUMENTS_MAX = 256 * 1024;
 /**
- * The limit where each argument goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING.
+ * The argument limit for commands that store each argument in a table or send it to other nodes: PUBSUB, SCRIPT, and
+ * reads under CLIENT TRACKING.
  */
 const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
 /**
@@ -262,7 +263,7 @@ const OTHER_ARGUMENTS_MAX = 1024;
  */
 export const NAMES_MAX = 128 * 1024;
 const NAMES_BYTES_MAX = 4 * 1024 * 1024;
-/** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
+/** The total size limit for the commands that `LOOKUP_ARGUMENTS_MAX` applies to. */
 const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 

@@ -72,10 +72,10 @@ const CRC_BYTES = 8;
 const INTEGER_BYTES_MAX = 11;
 const PAYLOAD_AT = 3;
 const FREQUENCY_MAX = 255;
-/** A checksum costs one step for each byte, and can pause after this many. */
+/** A checksum costs one step per byte, and can pause after this many bytes. */
 const CHECKSUM_PIECE_BYTES = 128 * 1024;
 const EXPANDED_BYTES_PER_STEP = 4;
-/** One step of a value's layout. */
+/** The cost of processing one step of a value's layout. */
 const LAYOUT_STEPS = 30;
 /** Storing an element can't pause, and compression hides the element's size from the node's value size limit. */
 const ELEMENT_BYTES_MAX = 16 * 1024 * 1024;

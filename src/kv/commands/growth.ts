@@ -262,11 +262,11 @@ class ValueLimit implements Growth {
   }
 
   addElements(): void {
-    // Parsers limit each element.
+    // Nothing to check, because the parsers limit each element's size.
   }
 
   copy(): void {
-    // The value already exists.
+    // Nothing to check, because the value already exists.
   }
 
   valueLengthOf(): number {

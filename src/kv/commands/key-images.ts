@@ -30,7 +30,7 @@ const IMPORT_KEY = { id: 501, isWrite: true };
 /** With `expiry`, the value is kept and only its expiry is updated. */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
 const IMAGE_HEAD_BYTES = 9;
-/** Encoding the elements of a piece, compared with copying its bytes. */
+/** How many times more it costs to encode a piece's elements than to copy its bytes. */
 const PIECE_COST_FACTOR = 8;
 const EVENT_NAMES: readonly number[] = Object.values(EventName);
 

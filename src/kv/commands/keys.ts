@@ -180,7 +180,7 @@ function copyFound(
     state.select(database);
     const exists = c.find(targetAt);
     if (exists && (!replaces || (database === sourceDatabase && isFirstKey(args, targetAt)))) return replaces;
-    // A key that is moved takes no more memory, unless it comes from disk.
+    // Moving a key takes no additional memory, unless the key comes from disk.
     if ((!isMove || isCold) && !c.hasMemoryFor(length)) {
       putError(c.out, KvError.outOfMemory);
       return null;

@@ -12,7 +12,7 @@ import { key, type CommandDefinition } from './command.js';
 
 /** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
-/** A shorter value counts as this long, because each byte of the other value has a fixed cost. */
+/** A shorter value is counted as having this length, because each byte of the other value has a fixed cost. */
 const COUNTED_BYTES_MIN = 64;
 /** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */
 const PAIRS_AS_BYTE = 4;

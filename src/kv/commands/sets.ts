@@ -29,7 +29,7 @@ import {
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 
-/** Reading a popped member, finding it again, and removing it. */
+/** The cost of reading a popped member, finding it again, and removing it. */
 const POP_STEPS = 130;
 /** The tag and the length of a member in a result. */
 const BYTES_HEAD_BYTES = 5;

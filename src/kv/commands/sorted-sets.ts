@@ -58,7 +58,7 @@ import {
 import type { CommandContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition } from './command.js';
 
-/** Printing a score that is not an integer. */
+/** The cost of formatting a score that isn't an integer. */
 const PRINT_STEPS = 60;
 
 function putScore(c: CommandContext, score: number): void {

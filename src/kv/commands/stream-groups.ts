@@ -259,7 +259,7 @@ function* runXreadgroup(c: CommandContext): Pausable<void> {
   const begunAt = beginCounted(c, putTable);
   let served = 0;
   for (let at = firstAt; at < firstAt + keyCount; at++) {
-    // A key may be given twice, so each stream is opened only after the one before was saved.
+    // A key may be given twice, so each stream is opened only after the previous stream has been saved.
     const delivery = new Delivery(c, findGroup(c, at, groupAt) as OpenGroup, name);
     const after = historyIdAt(args, at + keyCount);
     if (after !== null || delivery.stream.hasEntriesAfter(delivery.group.lastId)) {
@@ -555,7 +555,8 @@ export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
     name: 'xreadgroup',
     arity: -7,
     flags: ['write', 'blocking', 'movablekeys'],
-    // Redis reports these keys as read-only, and lets a user who may only read them take entries from other consumers.
+    // Redis reports these keys as read-only, which lets a user with only read permission take entries from other
+    // consumers.
     keys: [{ ...streamKeys(4), uses: KeyUse.read | KeyUse.write, isWritten: true }],
     complexity: 'O(log N) for each entry',
     summary: 'Deliver entries of streams to a consumer of a group, or wait for one',

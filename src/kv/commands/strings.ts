@@ -289,7 +289,7 @@ function* setAll(
 
 // Parts of a value.
 
-/** A negative offset counts from the end, and one before the start counts as 0, as in Redis. */
+/** As in Redis, a negative offset counts from the end, and an offset before the start counts as 0. */
 export function toOffset(index: number | bigint, length: number): number {
   return Math.max(0, index < 0 ? length + Number(index) : Number(index));
 }
@@ -368,7 +368,7 @@ function runDecrby(c: CommandContext): void {
 }
 
 const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
-/** Exact arithmetic with several hundred digits. */
+/** The cost of exact arithmetic with several hundred digits. */
 const DECIMAL_STEPS = 200;
 const STEPS_PER_DIGIT = 8;
 

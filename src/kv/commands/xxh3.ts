@@ -27,7 +27,7 @@ const MIDDLE_BYTES_MAX = 128;
 const PAIRS_BYTES_MAX = 240;
 const STRIPE_BYTES = 64;
 const LANES = 8;
-/** Each stripe uses the secret 8 bytes later than the one before it. */
+/** Each stripe reads the secret at an offset 8 bytes higher than the previous stripe. */
 const STRIPES_IN_BLOCK = (SECRET.length - STRIPE_BYTES) / 8;
 
 const TWO_TO_32 = 2 ** 32;
@@ -185,7 +185,7 @@ class Lanes {
     }
   }
 
-  /** After each block. */
+  /** Called after each block. */
   scramble(): void {
     for (let lane = 0; lane < LANES; lane++) {
       const high = this.high[lane] as number;

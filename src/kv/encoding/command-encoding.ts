@@ -315,7 +315,7 @@ export interface SessionFields extends SessionGrant {
   readonly lowestUnanswered: number;
 }
 
-/** Decoded fields. One object is reused, so that none is created for each command. */
+/** Decoded session fields. One object is reused, to avoid an allocation per command. */
 export class SessionFieldsSlot implements SessionFields {
   session = 0;
   grantedMs = 0;
@@ -392,7 +392,7 @@ export const NESTED_LENGTH_BYTES = 4;
  */
 export const WRITER_DATABASE = 255;
 
-/** The front ends reject longer transactions, which would block all other shards on the replicas' nodes. */
+/** The API listeners reject longer transactions, which would block all other shards on the replicas' nodes. */
 export const TRANSACTION_COMMANDS_MAX = 10_000;
 
 /** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */

@@ -102,7 +102,7 @@ export const KvError = {
   skipped: 58,
   /** The write removes and returns data, and there is no space to store its reply. Not applied. */
   repliesFull: 65,
-  /** No write with this sequence has taken effect, and none ever will. */
+  /** No write with this sequence number has taken effect, and none ever will. */
   notApplied: 66,
   /** Returned by the gateway when the request needs a single shard, but a hand-over has split its keys. Not applied. */
   severalShards: 80,

@@ -73,7 +73,7 @@ class SamplingEvictor implements Evictor {
   private cursor = 0;
   private highestVersion = 0;
   private events = 0;
-  /** Moving average of the items' charges; 0 before the first. */
+  /** The moving average of the items' charges, or 0 before the first item is visited. */
   private meanCharge = 0;
 
   private readonly histogram = new ScoreHistogram();

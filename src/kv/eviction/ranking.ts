@@ -21,7 +21,7 @@ export interface Ranking {
   /** How often or recently the key was used, 0 to HOTNESS_MAX, to be sent to other replicas. */
   hotness(hash: number): number;
   learn(hash: number, hotness: number): void;
-  /** The leader reports this many reads since its last report. */
+  /** Called when the leader reports this many reads since its last report. */
   onRemoteReads(count: number): void;
 }
 

@@ -77,9 +77,9 @@ export interface FeedHandOver extends KeysChange {
 
 export const NO_FEED: FeedLimits = { bytesMax: 0, eventsMax: 0 };
 
-/** The maximum number of term changes to retain. Any more shorten the window. */
+/** The maximum number of term changes to retain. If there are more, the window is shortened. */
 const TERMS_MAX = 64;
-/** The maximum number of hand-overs to retain. Any more shorten the window. */
+/** The maximum number of hand-overs to retain. If there are more, the window is shortened. */
 const HAND_OVERS_MAX = 64;
 const NO_ITEM = new Item();
 const INDEX_SPAN_MAX = 2 ** 32 - 1;

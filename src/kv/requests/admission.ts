@@ -120,7 +120,7 @@ function ruleOfWrittenKey(rules: ShardRules): Rule | null {
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
-    // Such rules can accept more than they have left now, because they evict or don't count every write yet.
+    // These rules may accept more than their remaining capacity, because they evict or don't count every write yet.
     if (rule.evicts || rule.usage.isScanning) continue;
     growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
   }

@@ -31,7 +31,7 @@ import type { CommandContext, LocalState } from '../commands/command-context.js'
 
 /** Maximum feed bytes that one command scans, which is a few thousand events. */
 const READ_BYTES_MAX = 128 * 1024;
-/** A result ends with the event that takes it past this length. */
+/** A result ends after the first event that makes it exceed this length. */
 const RESULT_BYTES_MAX = 32 * 1024;
 /** Larger values are omitted, and the watcher reads them separately. */
 const VALUE_BYTES_MAX = 64 * 1024;

@@ -47,7 +47,9 @@ import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
-/** Sessions are granted using node clocks, which may differ by half of this. Rejecting a valid session is cheap. */
+/**
+ * Sessions are granted using node clocks, which may differ by half of this margin. Rejecting a valid session is cheap.
+ */
 const CLOCK_SKEW_MS = 1000;
 
 export function encodeReap(w: ByteWriter, items: readonly ItemRef[]): void {

@@ -72,7 +72,7 @@ const STEPS_PER_RECLAIMED_BLOCK = 256;
 const RECLAIMED_BLOCKS_MAX = 8192;
 
 export class RequestRunner {
-  /** Steps until the next pause. The caller sets it; all requests until then share it. */
+  /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
   /** Links that reads have found and that aren't in the state yet. Not part of the state. The node proposes them. */
   readLinks = NO_LINKS;

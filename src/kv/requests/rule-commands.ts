@@ -72,8 +72,9 @@ export function needsCommand(rule: Rule): boolean {
 }
 
 /**
- * Writes the next command for a rule that needs one; nothing if no item to evict was found. Returns false when the next command
- * should wait: this search cost much and found little, or the scan has reached a locked key.
+ * Writes the next command for a rule that needs one. Writes nothing if no item to evict was found. Returns false if the
+ * next command should wait, because this search was expensive and found few items, or because the scan has reached a
+ * locked key.
  */
 export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
   const { rules, databases, lastVersion } = state;

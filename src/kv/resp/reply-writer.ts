@@ -363,7 +363,7 @@ export class ResultEncoder {
 }
 
 // The state machine keeps a script's reply in RESP3. A RESP2 client gets it as Redis would send it: null as a null bulk
-// string, maps and sets as arrays, booleans as 1 or 0, and the other new types as bulk strings.
+// string, maps and sets as arrays, booleans as 1 or 0, and the other RESP3 types as bulk strings.
 
 /** The length of a verbatim string's format prefix: three characters and a colon. */
 const FORMAT_BYTES = 4;

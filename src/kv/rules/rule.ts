@@ -7,8 +7,8 @@ import { RuleUsage } from './rule-usage.js';
 
 /**
  * A rule that evicts or demotes may exceed its limit until the leader catches up. The overdraft is this fraction of the
- * limit. A small limit may be exceeded by its own size, up to the number of bytes below. Both constants affect command
- * results, so changing them requires a new cluster version.
+ * limit. A small limit may be exceeded by as much as the limit itself, up to `OVERDRAFT_BYTES`. Both constants affect
+ * command results, so changing them requires a new cluster version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
 const OVERDRAFT_BYTES = 1024 * 1024;

@@ -98,7 +98,7 @@ export class ShardRules {
   /** The rule with the longest prefix that the key `bytes[start, end)` begins with. */
   match(bytes: Uint8Array, start: number, end: number): Rule | null {
     const { list } = this;
-    // The last prefix that doesn't sort after the key starts with every prefix that matches the key.
+    // Every prefix that matches the key is also a prefix of the last prefix that sorts at or before the key.
     let rule: Rule | null = null;
     let order = 0;
     for (let low = 0, high = list.length; low < high;) {
@@ -141,7 +141,7 @@ export class ShardRules {
     return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
   }
 
-  /** Whether the item may be evicted, and one of its rules has to evict in the item's tier. */
+  /** Whether the item may be evicted, and one of its rules needs to evict items from the item's tier. */
   isExcess(item: StoredItem): boolean {
     let rule = this.ruleOf(item);
     if (rule?.mayEvict(item.expiryMs, false) !== true) return false;

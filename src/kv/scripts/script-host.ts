@@ -79,7 +79,7 @@ export type ScriptObserver = (
   isReplicated: boolean,
 ) => number;
 
-// These are never used across a pause.
+// These shared objects are never in use across a pause.
 const encoder = new ResultEncoder();
 const estimate = new GrowthEstimate();
 const matchBudget = new MatchBudget();
@@ -181,7 +181,7 @@ export class ShardScriptHost implements ScriptHost {
     const { state, usedKeys } = this.context;
     if (keys.length > 0 || !flags.includes('readonly')) return false;
     const at = definition?.patternAt?.(args) ?? 0;
-    // The command itself rejects a pattern this long. Scanning it here could block the node for a second.
+    // The command itself rejects a pattern this long. Scanning the pattern here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
     const slot = slotOfPattern(state.placements, this.database, pattern);

@@ -24,7 +24,10 @@ import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 
 /** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
-/** Not charged, since only a replica with a cold cache compiles. */
+/**
+ * Compiling shortens the time slice by this much per byte. It isn't charged to the budget, because only replicas that
+ * haven't cached the script compile it.
+ */
 const COMPILE_STEPS_PER_BYTE = 10;
 /** Text beyond this length is charged in every request, as if it had to be compiled. */
 const FREE_TEXT_BYTES = 64 * 1024;
@@ -80,7 +83,10 @@ export class TransactionScripts {
     if (text !== null) this.sent.set(digest, { digest, text });
   }
 
-  /** A transaction keeps its scripts compiled, and pays for their memory. Otherwise it could thrash the cache for free. */
+  /**
+   * A transaction keeps its compiled scripts, and is charged for their memory. Otherwise it could thrash the cache for
+   * free.
+   */
   compile(runner: ScriptRunner, script: Script, budget: WorkBudget): CompiledScript | string {
     if (script.text.length < KEPT_TEXT_BYTES_MIN) return runner.compile(script, budget);
     let compiled = this.kept.get(script);
@@ -121,7 +127,7 @@ export function* runEval(
   const { buffer: bytes, end } = reader;
   const digest = readDigest(reader);
   const text = readText(reader);
-  // This bounds how much new text a request can bring.
+  // This charge limits how much new script text a request can contain.
   if (text !== null) work.charge(text.length);
   // A shard's part of a cross-shard transaction may run again later, when the shard no longer has the script.
   const stored = c.guard === null ? state.scripts : null;

@@ -322,8 +322,8 @@ export class Databases {
     for (let database = 1; database < DATABASE_COUNT && this.existing.length > 1; database++)
       this.dropIfEmpty(database);
     for (const table of this.existing) if (table.compact(itemsMax)) return true;
-    // Call this once for all of the shard's tables. Each call resumes the previous call's search for shared memory to
-    // release.
+    // This is called for only one of the shard's tables, because each call resumes the previous call's search for
+    // shared memory to release.
     return (this.existing[0] as Table).maintain(itemsMax);
   }
 

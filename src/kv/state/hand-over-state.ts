@@ -70,8 +70,8 @@ export class HandOverState {
   }
 
   /**
-   * Called when a database is emptied. Returns an undo function. An attempt that this breaks stays broken after the
-   * undo.
+   * Called when a database is emptied. Returns an undo function. If emptying the database breaks the attempt, the undo
+   * doesn't repair it.
    */
   onCleared(database: number): () => void {
     const { keys } = this.strays;

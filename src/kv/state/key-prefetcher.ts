@@ -9,13 +9,13 @@ import { isCall, operandsAt } from '../encoding/command-encoding.js';
 import type { KeyHasher } from '../table/hashing.js';
 import type { Table } from '../table/table.js';
 
-/** The most keys in one round. Their memory must stay in the cache until they are looked up. */
+/** The maximum number of keys in one round. Their memory must stay in the cache until they are looked up. */
 export const PREFETCHED_KEYS_MAX = 32;
 /** With fewer keys, too few misses overlap to pay for the extra pass. */
 export const PREFETCHED_KEYS_MIN = 4;
 /** Longer keys are skipped, because the time to hash them here isn't charged to any request. */
 const KEY_BYTES_MAX = 256;
-/** The id of a command, and the length of its first argument. */
+/** The size of two fields: a command's id, and the length of its first argument. */
 const CALL_HEAD_BYTES = 6;
 
 export class KeyPrefetcher {

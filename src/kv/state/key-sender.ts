@@ -45,7 +45,7 @@ const CHANGES_BYTES_MAX = 1024 * 1024;
 /** Reading a cold item costs as much as reading this many in-memory items. */
 const COLD_WORK = 32;
 
-/** The sender gives up when this many bytes are queued, or when no batch is read for the time below. */
+/** The sender gives up when this many bytes are queued, or when no batch is read within the timeout defined below. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 const IDLE_MS_MAX = 60_000;
 const QUEUE_CHUNK_BYTES = 64 * 1024;
@@ -111,7 +111,7 @@ export class KeySender {
   isBroken = false;
 
   private readonly walks = new Array<HashWalk | null>(DATABASE_COUNT).fill(null);
-  /** For each database, whether the part that its walk has passed has ever had an outgoing key. */
+  /** For each database, whether the range walked so far has ever contained an outgoing key. */
   private readonly isInvolved = new Array<boolean>(DATABASE_COUNT).fill(false);
   /**
    * Counts the outgoing keys that the walks have passed. It is maintained independently of the batches, in order to

@@ -367,7 +367,7 @@ export class ShardState {
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
-    // Signed, because V8 allocates for an argument or a result above 2^31 wherever it doesn't inline the call.
+    // The hash is signed, because V8 allocates memory for an argument or result above 2^31 unless it inlines the call.
     const signedHash = this.prefetcher.hash32(bytes, start, end);
     const hash = (this.lookupHash = signedHash >>> 0);
     const isStored = this.table.find(signedHash, bytes, start, end, found, false);

@@ -19,7 +19,10 @@ import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
 import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '../work-budget.js';
 
-/** Records are kept in pages, since doubling one large buffer would stall the node. A record begins below this offset. */
+/**
+ * Records are kept in pages, since doubling one large buffer would stall the node. Every record starts below this
+ * offset in its page.
+ */
 const PAGE_BYTES = 512 * 1024;
 /** A larger page isn't kept between requests. */
 const KEPT_BYTES_MAX = 64 * 1024;

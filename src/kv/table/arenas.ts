@@ -21,7 +21,7 @@ const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
  */
 const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
 const BUSY_FREE_SHARE = 1 / 16;
-/** Tables count as idle after this many calls of `reclaim` without an allocation: a few seconds. */
+/** Tables count as idle after this many `reclaim` calls without an allocation, which takes a few seconds. */
 const QUIET_CALLS = 256;
 
 /** The owner of a slot. The slot may move between any two calls, in which case `SegmentArenas` updates these fields. */

@@ -41,7 +41,7 @@ const HASH_COUNT = 2 ** 32;
  * items.
  */
 const DUE_ITEMS_MAX = 256;
-/** One in this many writes releases memory, which copies at most one segment. */
+/** Memory is released once per this many writes, which copies at most one segment. */
 const RECLAIM_WRITES = 64;
 
 /**

@@ -665,7 +665,7 @@ export class Segment implements SlotHolder {
     const { bytes } = this;
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
     const { keyBytes, keyEnd, valueBytes, valueStart } = item;
-    // In a checkpoint the value follows the key.
+    // In a checkpoint, the value directly follows the key.
     if (keyEnd === valueStart && keyBytes === valueBytes)
       copyInto(bytes, at, keyBytes, item.keyStart, item.valueEnd);
     else {

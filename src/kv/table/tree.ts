@@ -287,7 +287,7 @@ export class Tree extends Summary {
     const parent = pageAt(level - 1);
     const index = indexes[level - 1] as number;
     if (parent.count === CHILDREN_MAX) return this.split(level - 1, rank);
-    // A tree that grows at an end leaves full pages behind.
+    // When a tree grows at either end, the split leaves the old page full.
     const isLast = rank === this.count;
     right.create(page.isLeaf ? Kind.leaf : Kind.branch);
     if (page.isLeaf && (isLast || rank === 0))

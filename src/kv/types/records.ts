@@ -1,10 +1,10 @@
 /**
- * The records of a collection: a sequence of byte strings that is either packed into an item's value, or a tree
- * (table/tree.ts). Data types decide what a record means, and use both forms through this one class.
+ * The records of a collection: a sequence of byte strings that is either packed into an item's value, or stored in a
+ * tree (table/tree.ts). Data types decide what a record means, and use both forms through this one class.
  *
  *   packed value:  (length | record)…      length: one byte below 128, else two with the top bit set
  *
- * The limits and the charged steps decide results, so changing them needs a new cluster version.
+ * The limits and the charged steps affect command results, so changing them requires a new cluster version.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';

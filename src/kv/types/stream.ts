@@ -314,7 +314,7 @@ export class Stream extends Collection {
     this.maxDeletedId.write(w, true);
     writeNumber(w, this.removedCount, true);
     writeNumber(w, this.nextNumber, true);
-    // Doing it in this order lets the tree keep its page.
+    // Insert the new head before removing the old one, so that the tree keeps its page.
     const hasHead = tagged.count > 0;
     tagged.insert(0, w.buffer, 0, w.length);
     if (hasHead) tagged.remove(1, 2);

@@ -31,7 +31,7 @@ export class CompiledScript {
   ) {}
 }
 
-/** Returns the script, or else the text of the error reply as a byte string. */
+/** Returns the compiled script, or the text of the error reply as a byte string. */
 export function compileScript(text: Uint8Array, digest: string): CompiledScript | string {
   // One byte beyond the limit is enough for the compiler to reject the text.
   let source = stringFromBytes(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));

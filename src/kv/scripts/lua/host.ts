@@ -9,7 +9,7 @@ export interface ScriptInput {
   readonly bytes: Uint8Array;
   /** u32 number of keys | u32 number of arguments | u32 length and bytes of each. Already validated. */
   readonly argumentsStart: number;
-  /** For random numbers; below 2^32. */
+  /** The seed for random numbers. It is below 2^32. */
   readonly seed: number;
   readonly budget: WorkBudget;
 }

@@ -1,4 +1,4 @@
-/** What library functions have in common: checking their arguments, and the read-only tables that hold them. */
+/** Helpers shared by library functions: argument checks, and the read-only tables that hold the functions. */
 import { WorkBudget } from '../../work-budget.js';
 import { numberToString, stringToNumber } from './numbers.js';
 import { LuaTable } from './table.js';
@@ -14,7 +14,9 @@ import {
   type Task,
 } from './values.js';
 
-/** The most values that a function may return, as in `unpack` or `string.byte`. Redis has the same limit. */
+/**
+ * The maximum number of values that a function such as `unpack` or `string.byte` may return. Redis has the same limit.
+ */
 export const RESULTS_MAX = 8000;
 
 /** A read-only table that all scripts share. JavaScript functions among the members become Lua functions. */
@@ -34,7 +36,7 @@ function typeError(runtime: Runtime, args: LuaValue[], index: number, expected: 
   return runtime.argumentError(index, `${expected} expected, got ${actual}`);
 }
 
-/** Any value, even nil, as long as it was passed. */
+/** Accepts any value, even nil, as long as it was passed. */
 export function checkAny(runtime: Runtime, args: LuaValue[], index: number): LuaValue {
   if (index >= args.length) throw runtime.argumentError(index, 'value expected');
   return args[index];
@@ -92,7 +94,7 @@ export function withManyNumbers(body: (runtime: Runtime, args: LuaValue[]) => Re
       budget.charge(1);
       if (typeof value !== 'string') continue;
       const number = stringToNumber(value, budget);
-      // The function reports the error.
+      // The wrapped function reports the error.
       if (number === undefined) break;
       args[i] = number;
       if (budget.shouldPause) yield;

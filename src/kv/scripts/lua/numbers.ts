@@ -9,7 +9,7 @@ import { allocateString } from './strings.js';
 
 /** Lua writes numbers with "%.14g". */
 const LUA_PRECISION = 14;
-/** Longer strings are not numbers. This bounds a conversion, which can't pause. */
+/** Longer strings aren't treated as numbers. This limits the time for a conversion, which can't pause. */
 const NUMERAL_BYTES_MAX = 16 * 1024;
 /** Integers with this many digits are exact. */
 const EXACT_DIGITS_MAX = 15;
@@ -40,7 +40,7 @@ export function formatFloat(
   budget: WorkBudget,
 ): string {
   const text = formatMagnitude(Math.abs(n), conversion, precision, budget);
-  // The text is short, so it's charged afterward.
+  // The text is short, so it is safe to charge for it after building it.
   allocateString(budget, text.length + 1);
   return n < 0 || Object.is(n, -0) ? `-${text}` : text;
 }
@@ -55,7 +55,7 @@ function formatMagnitude(
   if (!Number.isFinite(x)) return x === Infinity ? 'inf' : 'nan';
   if (conversion === 'g' && precision >= LUA_PRECISION) {
     if (x < 1e14 && Number.isInteger(x)) return String(x);
-    // A number with at most 14 digits is written the same way by JavaScript.
+    // JavaScript formats a number with at most 14 digits the same way as C.
     if (precision <= EXACT_DIGITS_MAX && x >= 1e-4 && x < 1e9 && Math.floor(x * 1e5 + 0.5) / 1e5 === x) {
       budget.charge(SHORT_DECIMAL_STEPS);
       return String(x);
@@ -164,7 +164,7 @@ function parseMagnitude(text: string, start: number, end: number, budget: WorkBu
   if (exponent === undefined) return undefined;
   const decimals = point < 0 ? 0 : at - point - 1;
   if (isHex) return parseHex(text, digitsStart, at, exponent - 4 * decimals, budget);
-  // One operation on two exact numbers is rounded correctly.
+  // A single operation on two exact numbers is always rounded correctly.
   const factor = POWERS_OF_TEN[Math.abs(exponent - decimals)];
   if (digits <= EXACT_DIGITS_MAX && factor !== undefined)
     return exponent < decimals ? value / factor : value * factor;
@@ -176,7 +176,10 @@ function parseMagnitude(text: string, start: number, end: number, budget: WorkBu
 /** An exponent beyond this overflows or underflows, whatever the digits are. */
 const EXPONENT_MAX = 8 * NUMERAL_BYTES_MAX;
 
-/** Parses all of "e-12", where `marker` is the code of the lowercase letter. */
+/**
+ * Parses an exponent such as "e-12", which must fill the whole range. `marker` is the character code of its lowercase
+ * letter.
+ */
 function parseExponent(text: string, start: number, end: number, marker: number): number | undefined {
   if ((text.charCodeAt(start) | 0x20) !== marker) return undefined;
   const sign = text.charAt(start + 1);

@@ -1,5 +1,5 @@
 /**
- * Math functions that return the same bits on every machine, with the special cases of C.
+ * Math functions that return the same bits on every machine, and handle special cases as C does.
  *
  * V8's `Math.exp`, `Math.pow` and so on differ between versions and CPUs, so replicas can't use them. These functions
  * use only operations that IEEE 754 specifies exactly. They compute 70 bits or more and round once at the end.
@@ -254,7 +254,7 @@ export function tanh(x: number): number {
   return divide(grown, add(grown, wide(2))).high * (x < 0 ? -1 : 1);
 }
 
-/** Up to this exponent, a power of a mantissa stays far from underflow. */
+/** Up to this exponent, raising a mantissa to the power can't come close to underflowing. */
 const SQUARING_EXPONENT_MAX = 512;
 
 export function pow(x: number, y: number): number {
@@ -351,7 +351,7 @@ export function tan(x: number): number {
   return divide(wideSin(angle, x < 0 ? 2 : 0), wideSin(angle, 1)).high;
 }
 
-/** The largest argument for which the series of atan is long enough. */
+/** The largest argument for which the atan series has enough terms. */
 const ATAN_SERIES_ARGUMENT_MAX = 0.2;
 
 /** The angle of the point (x, y) in the first quadrant. */

@@ -1,10 +1,10 @@
-/** Builds Lua strings within the budget, and converts between them and bytes. */
+/** Builds Lua strings within the budget, and converts them to and from bytes. */
 import type { ByteWriter } from '../../../base/index.js';
 import type { WorkBudget } from '../../work-budget.js';
 
 /** V8's memory overhead per string. */
 const STRING_OVERHEAD_BYTES = 32;
-/** The longest string. It bounds the work of the operations that can't pause, such as a concatenation. */
+/** The maximum string length. It bounds the work of operations that can't pause, such as concatenation. */
 export const STRING_BYTES_MAX = 32 * 1024 * 1024;
 
 /**
@@ -15,7 +15,7 @@ export function allocateString(budget: WorkBudget, length: number): void {
   budget.allocate(length > STRING_BYTES_MAX ? Infinity : length + STRING_OVERHEAD_BYTES);
 }
 
-/** Arguments for one call of `String.fromCharCode`, which are passed on V8's stack. */
+/** The maximum number of arguments for one `String.fromCharCode` call. They are passed on V8's stack. */
 const CHUNK_BYTES = 4096;
 /** Scratch arrays for short strings, one of each length. Filling one is faster than creating a view. */
 const SHORT_CODES = Array.from({ length: 65 }, (_, length) => Array.from({ length }, () => 0));

@@ -7,12 +7,12 @@
 import type { WorkBudget } from '../../work-budget.js';
 import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
 
-/** Upper estimates of V8's memory, including spare capacity. */
+/** Upper estimates of the memory that V8 uses, including spare capacity. */
 const TABLE_BYTES = 128;
 const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
 const ENTRY_BYTES = 48;
-/** Growing a table can't pause, so a larger one counts as exceeding the memory budget. */
+/** Growing a table can't pause, so a table with more elements than this counts as exceeding the memory budget. */
 const ELEMENTS_MAX = 4 * 1024 * 1024;
 const ENTRIES_MAX = 512 * 1024;
 /** Up to this many entries are searched without an index. */
@@ -31,7 +31,10 @@ export class LuaTable extends LuaObject {
   isReadOnly = false;
   /** Lua's `#`: the last position of the array part that isn't nil. */
   length = 0;
-  /** The values of the keys from 1 on, which may be nil. It never shrinks, so a traversal may clear them. */
+  /**
+   * The array part: the values at indexes 1, 2 and so on, which may be nil. It never shrinks, so values can be cleared
+   * during a traversal.
+   */
   array = EMPTY;
   /** Key, value, key, value … A removed key stays, with a nil value, until the next rebuild. */
   private entries = EMPTY;
@@ -42,7 +45,7 @@ export class LuaTable extends LuaObject {
   private slots: Int32Array | null = null;
   private mask = 0;
 
-  /** Use `newTable`, which charges for it. */
+  /** Call `newTable` instead, which charges the budget for the table. */
   constructor(id = SHARED_ID) {
     super(id);
   }
@@ -93,7 +96,7 @@ export class LuaTable extends LuaObject {
     }
   }
 
-  /** The first position from `position` on that has a value; -1 if there is none. A traversal starts at 0. */
+  /** The first position at or after `position` that has a value, or -1 if there is none. A traversal starts at 0. */
   nextPosition(position: number, budget: WorkBudget): number {
     const end = this.array.length + this.entries.length / 2;
     let at = position;
@@ -180,7 +183,7 @@ export class LuaTable extends LuaObject {
       this.addToIndex(this.slots, this.entries.length - 2, hashOf(key, budget), budget);
   }
 
-  /** Drops removed keys, and builds an index with room for at least half as many keys again. */
+  /** Drops removed keys, and builds an index with capacity for at least 50% more keys. */
   private rebuild(budget: WorkBudget): void {
     const { entries, slots: oldSlots } = this;
     const oldHashes = this.mask + 1;
@@ -230,7 +233,7 @@ function hashOf(key: LuaValue, budget: WorkBudget): number {
   } else if (typeof key === 'object') {
     hash = key.id;
   } else if (typeof key === 'number' && key === key) {
-    // The bits of NaN differ between CPUs, and 0 and -0 have different bits.
+    // NaN is excluded because its bits differ between CPUs. Adding 0 turns -0 into 0, so that both get the same hash.
     numberBits.setFloat64(0, key + 0);
     hash = numberBits.getInt32(0) ^ Math.imul(numberBits.getInt32(4), 0x9e3779b1);
   }

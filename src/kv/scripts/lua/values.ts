@@ -55,12 +55,12 @@ export class Call {
  */
 export type Task<T = Results> = Generator<Call | undefined, T, LuaValue[]>;
 
-/** A library function. It owns `args`. One that returns a `Task` (a generator) is finished by that task. */
+/** A library function. It owns `args`. If it returns a `Task` (a generator), that task finishes the call. */
 export type NativeBody = (runtime: Runtime, args: LuaValue[]) => Results | Task;
 
 export class NativeFunction extends LuaFunction {
   constructor(
-    /** For error messages. */
+    /** The function's name in error messages. */
     readonly name: string,
     readonly body: NativeBody,
     id = SHARED_ID,
@@ -74,7 +74,7 @@ export class LuaError {
   constructor(readonly value: LuaValue) {}
 }
 
-/** The limit of the one counter that covers every kind of recursion. */
+/** The limit for the depth counter, which tracks every kind of recursion. */
 export const DEPTH_MAX = 20_000;
 /** What one level of recursion adds to the counter. */
 export const DepthCost = {
@@ -89,9 +89,9 @@ export const DepthCost = {
 /** The running script, as library functions see it. */
 export interface Runtime {
   readonly budget: WorkBudget;
-  /** For `math.random`; below 2^32. */
+  /** The seed for `math.random`. It is below 2^32. */
   readonly seed: number;
-  /** A number that no other object of this run has. */
+  /** Returns an id that is unique within this run. */
   newId(): number;
   /** An error with this message, prefixed with the position of the Lua code that called the running library function. */
   error(message: string): LuaError;

@@ -6,7 +6,7 @@ export const INT64_LIMIT = 9223372036854775808;
 const WORD_LIMIT = 0x1_0000_0000;
 const INTEGER_BYTES = 8;
 
-/** Holds one number, big-endian. Only used within one call. */
+/** A scratch buffer for one big-endian number. Its contents aren't kept between calls. */
 const view = new DataView(new ArrayBuffer(8));
 const bytes = new Uint8Array(view.buffer);
 
@@ -54,7 +54,7 @@ export function unpackInteger(
 export function unpackFloat(text: string, at: number, size: 4 | 8, order: ByteOrder): number {
   load(text, at, size, order);
   const number = size === 4 ? view.getFloat32(4) : view.getFloat64(0);
-  // A script must not choose the bits of a NaN.
+  // Normalize NaN, so that a script can't choose its bit pattern.
   return number === number ? number : NaN;
 }
 

@@ -2,7 +2,7 @@
 import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { Results, Task } from '../values.js';
 
-/** The most bytes of a string that one `advance` converts or scans. */
+/** The maximum number of string bytes that one `advance` converts or scans. */
 export const PIECE_BYTES = 4096;
 /** The cost of creating a job and its result. */
 export const SETUP_STEPS = 10;
@@ -11,7 +11,10 @@ export const SETUP_STEPS = 10;
  * collections.
  */
 export const TABLE_STEPS = 24;
-/** A job that needs more steps continues in a generator. This must not depend on where slices end. */
+/**
+ * A job that needs more steps than this continues in a generator. That decision must not depend on where time slices
+ * end.
+ */
 const BATCH_STEPS = 4000;
 
 export interface Job {

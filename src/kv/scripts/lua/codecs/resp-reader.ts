@@ -17,7 +17,7 @@ const TRUE = 116; // t
 /** Integers with up to this many digits are exact in a double. */
 const EXACT_DIGITS_MAX = 15;
 
-/** KEYS and ARGV. */
+/** Builds the `KEYS` and `ARGV` tables. */
 export function* readArguments(
   runtime: Runtime,
   { bytes, argumentsStart }: ScriptInput,
@@ -56,7 +56,7 @@ interface Aggregate {
   readonly type: number;
   readonly table: LuaTable;
   readonly parent: Aggregate | null;
-  /** Keys and values count separately. */
+  /** The number of elements left to read. Keys and values count separately. */
   remaining: number;
   key: LuaValue;
 }
@@ -69,7 +69,7 @@ export class RespReader {
   private open: Aggregate | null = null;
   /** The part of a bulk or verbatim string that was read so far. */
   private text = '';
-  /** -1 outside of such a string. */
+  /** The end position of that string, or -1 if no string is being read. */
   private textEnd = -1;
   private isVerbatim = false;
 

@@ -1,4 +1,4 @@
-/** The bytes that the reader and the writer of RESP have in common. */
+/** Byte constants shared by the RESP reader and writer. */
 
 /** The first byte of an element. */
 export const RespType = {

@@ -1,4 +1,4 @@
-/** Converts what a script returns or raises to a reply in RESP3, by Redis' rules. */
+/** Converts a script's return value or error to a RESP3 reply, following Redis' rules. */
 import type { ByteWriter } from '../../../../base/index.js';
 import type { WorkBudget } from '../../../work-budget.js';
 import { formatFloat, numberToString } from '../numbers.js';
@@ -22,14 +22,14 @@ const LOOKUP_STEPS = 8;
 /** The cost of formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
 /**
- * The cost of an element whose type doesn't exist in RESP2. The front end may have to convert it, and can't pause while
- * it does.
+ * The cost of an element whose type doesn't exist in RESP2. The listener may have to convert the element, and can't
+ * pause while doing so.
  */
 const RESP3_TYPE_STEPS = 50;
 const SPACE = 32;
 const DIGIT_0 = 48;
 
-/** A number as Redis passes it to commands and clients: `%.17g`. */
+/** Formats a number with `%.17g`, as Redis does when it passes numbers to commands and clients. */
 export function doubleToString(number: number, budget: WorkBudget): string {
   if (!Number.isSafeInteger(number) || Object.is(number, -0)) return formatFloat(number, 'g', 17, budget);
   budget.charge((number | 0) === number ? 4 : LARGE_INTEGER_STEPS);
@@ -83,7 +83,7 @@ export class RespWriter implements Job {
   private walk: TableWalk | null = null;
   /** The header type to write for `walk` once it has been measured. */
   private walkType: number = RespType.map;
-  /** A string that is written up to `textAt`, or null. */
+  /** The string being written, or null. `textAt` is the position reached so far. */
   private text: string | null = null;
   private textAt = 0;
   private isInLine = false;
@@ -175,7 +175,7 @@ export class RespWriter implements Job {
     this.walk.begin('list', length);
   }
 
-  /** Handles tables such as `{ok = …}` and `{map = …}`. Returns false for any other. */
+  /** Handles tables such as `{ok = …}` and `{map = …}`. Returns false for any other table. */
   private writeSpecialTable(table: LuaTable): boolean {
     const { budget } = this;
     let field: LuaValue;
@@ -255,7 +255,7 @@ function writeInLine(out: ByteWriter, text: string, start: number, end: number):
   }
 }
 
-/** A line with a number from 0 to 2^31 - 1. */
+/** Writes a line that consists of a type byte and a number from 0 to 2^31 - 1. */
 function writeHeader(out: ByteWriter, type: number, number: number): void {
   let digits = 1;
   for (let rest = number; rest >= 10; rest = (rest / 10) | 0) digits++;

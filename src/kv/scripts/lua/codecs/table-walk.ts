@@ -1,4 +1,4 @@
-/** One level of the explicit stack with which the encoders visit nested tables. Metatables are ignored. */
+/** One level of the explicit stack that the encoders use to traverse nested tables. Metatables are ignored. */
 import type { WorkBudget } from '../../../work-budget.js';
 import type { LuaTable } from '../table.js';
 import type { LuaValue } from '../values.js';
@@ -7,7 +7,10 @@ const WALK_STEPS = 4;
 const KEYS_PER_MEASURE = 256;
 const INDEX_MAX = 0x7fffffff;
 
-/** What a walk visits: the values of the keys from 1 on, each key followed by its value, or only the keys. */
+/**
+ * What a walk visits: the values at indexes 1, 2 and so on (`list`), each key followed by its value (`pairs`), or only
+ * the keys (`keys`).
+ */
 export type WalkOrder = 'list' | 'pairs' | 'keys';
 
 export class TableWalk {
@@ -48,7 +51,7 @@ export class TableWalk {
     return false;
   }
 
-  /** @param count The length of the list, or else `keyCount`. */
+  /** @param count The list's length if `order` is `list`, and `keyCount` otherwise. */
   begin(order: WalkOrder, count: number): void {
     this.order = order;
     this.total = order === 'pairs' ? 2 * count : count;

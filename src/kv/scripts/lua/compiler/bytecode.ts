@@ -11,7 +11,7 @@ export const INSTRUCTION_WORDS = 4;
 export const OP_MASK = 0xff;
 export const LINE_SHIFT = 8;
 export const REGISTER_MASK = 0xff;
-/** In place of a count: all values up to the top of the stack. */
+/** A special count that means all values up to the top of the stack. */
 export const ALL = -1;
 
 export const Op = {
@@ -33,7 +33,7 @@ export const Op = {
   getMethod: 7,
   /** R[A] = {} */
   newTable: 8,
-  /** Stores the B values after R[A] in that table, from index C on. */
+  /** Stores the B values after R[A] in the table R[A], starting at index C. */
   setList: 9,
   // R[A] = V(B) op V(C)
   add: 10,
@@ -43,7 +43,7 @@ export const Op = {
   modulo: 14,
   power: 15,
   concat: 16,
-  /** `concat`, whose result is only used as the right operand of another one. */
+  /** A `concat` whose result is only used as the right operand of another `concat`. */
   concatTail: 17,
   equal: 18,
   notEqual: 19,
@@ -53,35 +53,35 @@ export const Op = {
   negate: 22,
   not: 23,
   length: 24,
-  // Continue at A: always, or depending on V(B).
+  // Jumps to A, either unconditionally or depending on V(B).
   jump: 25,
   jumpIfFalse: 26,
   jumpIfTrue: 27,
-  /** Checks the counter, limit and step from R[B] on, and continues at A. */
+  /** Checks the counter, limit and step, which start at R[B], and jumps to A. */
   forPrepare: 28,
-  /** Advances the counter R[B]. Within the limit, copies it to R[B + 3] and continues at A. */
+  /** Advances the counter R[B]. If it is within the limit, copies it to R[B + 3] and jumps to A. */
   forLoop: 29,
-  /** C values from R[B + 3] on = R[B](R[B + 1], R[B + 2]) */
+  /** C values starting at R[B + 3] = R[B](R[B + 1], R[B + 2]) */
   iteratorCall: 30,
-  /** Unless R[B + 3] is nil, copies it to R[B + 2] and continues at A. */
+  /** Unless R[B + 3] is nil, copies it to R[B + 2] and jumps to A. */
   iteratorLoop: 31,
   /** Calls V(B) with the C values after it, and stores A results in its place. */
   call: 32,
-  /** `call`, which replaces the running function if V(B) is a Lua function. */
+  /** Like `call`, but replaces the running function if V(B) is a Lua function. */
   tailCall: 33,
-  /** Returns the C values from R[B] on. */
+  /** Returns the C values starting at R[B]. */
   return: 34,
-  /** C values from R[A] on = ... */
+  /** C values starting at R[A] = ... */
   vararg: 35,
   /** R[A] = a closure of prototype B */
   closure: 36,
-  /** Detaches the upvalues of the registers from A on, whose scope has ended. */
+  /** Detaches the upvalues of register A and above, whose scope has ended. */
   close: 37,
 } as const;
 export type Ops = typeof Op;
 export type Op = Ops[keyof Ops];
 
-/** The source of a value. 0 means that it has no name. */
+/** The kind of variable that a value came from. 0 means that the value has no name. */
 export const Origin = { local: 1, global: 2, upvalue: 3, field: 4, method: 5 } as const;
 const ORIGIN_NAMES = ['', 'local', 'global', 'upvalue', 'field', 'method'];
 
@@ -118,7 +118,7 @@ export interface Prototype {
 
 /** A compiled source text. Immutable. */
 export interface Chunk {
-  /** For error messages. */
+  /** The chunk's name in error messages. */
   readonly name: string;
   readonly code: Int32Array;
   readonly constants: readonly LuaValue[];

@@ -19,7 +19,7 @@ const REGISTERS_MAX = 250;
 const LOCALS_MAX = 200;
 const UPVALUES_MAX = 60;
 
-/** Upper estimates of V8's memory. */
+/** Upper estimates of the memory that V8 uses. */
 const CONSTANT_BYTES = 48;
 const PROTOTYPE_BYTES = 256;
 const CAPTURE_BYTES = 16;
@@ -33,11 +33,13 @@ export const NIL = ~0;
 export const TRUE = ~1;
 export const FALSE = ~2;
 const UNKNOWN_NAME = ~3;
-/** Ends a list of jumps. Until they are patched, each one has the position of the previous one as its target. */
+/**
+ * Marks the end of a list of jumps. Until the list is patched, each jump's target is the position of the previous jump.
+ */
 export const NO_JUMP = -1;
 
 /**
- * The last instruction of an expression, held back until it is known where the result goes. It has to be emitted before
+ * The last instruction of an expression, held back until the result's destination is known. It has to be emitted before
  * any other code.
  */
 export class Expression {
@@ -46,7 +48,7 @@ export class Expression {
   /** The `originBits` of its value. */
   origin = 0;
 
-  /** @param base The registers from here on are free once the instruction has run. */
+  /** @param base This register and all higher registers are free once the instruction has run. */
   constructor(
     public op: Op,
     public b: number,
@@ -77,11 +79,11 @@ class FunctionScope {
   usesVararg = false;
   /** The implicit variable `arg` of a vararg function. */
   argLocal: Local | null = null;
-  /** Locals are in the registers from 0 on, and temporary values follow. */
+  /** Locals occupy the lowest registers, and temporary values follow them. */
   localCount = 0;
   freeRegister = 0;
   registerCount = 0;
-  /** How often one of its locals was captured. */
+  /** The number of times that this function's locals were captured. */
   captureCount = 0;
   /** The `break` jumps of the innermost loop; null outside of loops. */
   breaks: number | null = null;
@@ -102,7 +104,7 @@ export class CodeBuilder {
   private code = new Int32Array(4 * INSTRUCTION_WORDS);
   private readonly constants: LuaValue[] = [undefined, true, false, '?'];
   private readonly prototypes: Prototype[] = [];
-  /** The locals in scope, of all enclosing functions. */
+  /** The locals in scope, including those of all enclosing functions. */
   private readonly locals: Local[] = [];
 
   constructor(
@@ -162,7 +164,7 @@ export class CodeBuilder {
     return new Expression(op, b, c, base, this.lexer.previousLine);
   }
 
-  /** Returns the first of the registers. */
+  /** Reserves `count` registers and returns the first one. */
   reserve(count: number): number {
     const { scope } = this;
     const first = scope.freeRegister;
@@ -273,7 +275,9 @@ export class CodeBuilder {
     if (this.dropLocals(localCount)) this.emit(Op.close, localCount);
   }
 
-  /** Returns whether a closure has captured one of them. */
+  /**
+   * Removes all but the first `localCount` locals. Returns whether a closure has captured any of the removed locals.
+   */
   private dropLocals(localCount: number): boolean {
     const { scope } = this;
     let isCaptured = false;
@@ -286,7 +290,10 @@ export class CodeBuilder {
     return isCaptured;
   }
 
-  /** The index of the function's upvalue for a local of an enclosing function. Recurses less deeply than the parser did. */
+  /**
+   * Returns the index of the function's upvalue for a local of an enclosing function. The recursion is bounded by the
+   * parser's nesting depth.
+   */
   private capture(scope: FunctionScope, local: Local): number {
     this.budget.charge(1 + (scope.upvalues.length >> 4));
     const index = scope.upvalues.indexOf(local);
@@ -308,7 +315,7 @@ export class CodeBuilder {
 
   // Functions.
 
-  /** Begins a nested function. Its code is placed inside of its parent's, which jumps over it. */
+  /** Begins a nested function. Its code is embedded in the parent function's code, which jumps over it. */
   beginFunction(line: number): FunctionScope {
     this.emit(Op.jump, NO_JUMP);
     return (this.scope = new FunctionScope(this.scope, this.position, line));

@@ -25,11 +25,11 @@ const SYMBOL_TOKENS = Array.from(
 );
 const ESCAPES = new Map(Object.entries({ a: '\x07', b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' }));
 
-/** Names are keys of a `Map`, and V8 doesn't hash the contents of very long strings. */
+/** Names are limited in length because they are `Map` keys, and V8 doesn't hash the contents of very long strings. */
 const NAME_BYTES_MAX = 4096;
 /** How much of a token an error message shows. */
 const QUOTED_BYTES_MAX = 256;
-/** Covers parsing the token, too. */
+/** The cost of scanning and parsing one token. */
 const TOKEN_STEPS = 6;
 const NEW_NAME_STEPS = 40;
 const NAME_BYTES = 48;
@@ -150,7 +150,7 @@ export class Lexer {
     return true;
   }
 
-  /** Skips LF, CR, or one of each. */
+  /** Skips one line break: LF, CR, CRLF or LFCR. */
   private skipNewline(): void {
     const first = this.peek();
     this.at++;

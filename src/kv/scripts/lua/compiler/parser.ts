@@ -8,21 +8,21 @@ import { ALL, Op, Origin, originBits, REGISTER_MASK, type Chunk } from './byteco
 import { CodeBuilder, Expression, FALSE, NIL, NO_JUMP, TRUE } from './code-builder.js';
 import { CompileError, Lexer, Name, type Token } from './lexer.js';
 
-/** The longest source text. */
+/** The maximum length of a script's source text. */
 export const SCRIPT_BYTES_MAX = 1024 * 1024;
 /** Ordinary code takes about 2.5 steps per byte. Denser code reaches this limit before `SCRIPT_BYTES_MAX`. */
 const COMPILE_STEPS_MAX = 3_000_000;
 const COMPILE_MEMORY_BYTES_MAX = 64 * 1024 * 1024;
 const SETUP_STEPS = 200;
 const CHUNK_BYTES = 1024;
-/** Throwing an exception is slow. */
+/** The cost of a compile error. Throwing an exception is slow. */
 const ERROR_STEPS = 500;
 
 export interface Compilation {
-  /** The code, or else an error message without the chunk's name, such as `:1: unexpected symbol near '+'`. */
+  /** The compiled code, or an error message without the chunk's name, such as `:1: unexpected symbol near '+'`. */
   readonly result: Chunk | string;
   readonly steps: number;
-  /** An upper estimate of what the chunk retains. */
+  /** An upper estimate of the memory that the chunk retains. */
   readonly memoryBytes: number;
 }
 
@@ -41,7 +41,7 @@ export function compile(source: string, chunkName: string, depth: number): Compi
   const budget = new WorkBudget(COMPILE_STEPS_MAX, COMPILE_MEMORY_BYTES_MAX);
   let result: Chunk | string;
   try {
-    // Constants are slices of the source, which keep it alive.
+    // Constants are slices of the source text, so they keep the whole text in memory.
     budget.allocate(CHUNK_BYTES + source.length);
     result = new Parser(source, budget, depth).parse(chunkName);
   } catch (error) {
@@ -88,9 +88,9 @@ const BINARY_OPERATORS = new Map<Token, BinaryOperator>([
 ]);
 const UNARY_PRECEDENCE = 7;
 
-/** Items of a table constructor that are collected in registers before they are stored. */
+/** The number of table constructor items that are collected in registers before they are stored. */
 const LIST_BATCH = 50;
-/** Registers in which a `for` loop keeps its state. */
+/** The number of registers that hold a `for` loop's state. */
 const LOOP_REGISTERS = 3;
 /** The cost of unwinding V8's stack by one level of nesting after an error. */
 const LEVEL_STEPS = 100;
@@ -98,7 +98,7 @@ const LEVEL_STEPS = 100;
 class Parser {
   private readonly lexer: Lexer;
   private readonly code: CodeBuilder;
-  /** For locals that the source can't refer to. */
+  /** The name given to locals that the source can't refer to. */
   private readonly hiddenName = new Name('', '<name>');
   /** The greatest depth so far. */
   private chargedDepth = 0;
@@ -232,7 +232,7 @@ class Parser {
     else if (keyword === 'while') this.whileLoop(line);
     else this.repeatLoop(line);
     code.patch(scope.breaks);
-    // A `break` skips the ends of the blocks that it leaves.
+    // A `break` skips the cleanup at the end of the blocks that it leaves, so close their upvalues here.
     if (scope.breaks !== NO_JUMP && scope.captureCount > captureCount) code.emit(Op.close, localCount);
     scope.breaks = breaks;
   }
@@ -350,7 +350,7 @@ class Parser {
       if (!target.isVariable) throw lexer.error('syntax error');
       if (targets.push(target) > REGISTER_MASK) throw lexer.error('function or expression too complex');
       if (!this.accept(',')) break;
-      // Values are assigned from right to left, so a later target may change a local that this one uses.
+      // Values are assigned from right to left, so a later target may change a local that this target uses.
       if (target.op === Op.getIndex) {
         target.b = code.snapshot(target.b);
         target.c = code.snapshot(target.c);
@@ -368,7 +368,7 @@ class Parser {
 
   // Lists of values.
 
-  /** Pushes all expressions but the last, and returns that one. */
+  /** Pushes all expressions except the last one, which it returns. */
   private expressionList(): Expression {
     let last = this.expression();
     while (this.accept(',')) {
@@ -378,7 +378,7 @@ class Parser {
     return last;
   }
 
-  /** Pushes every value of the last expression of a list. Returns the number of values from `base` on, or `ALL`. */
+  /** Pushes every value of a list's last expression. Returns the number of values starting at `base`, or `ALL`. */
   private pushLast(last: Expression, base: number): number {
     if (last.hasManyValues) {
       this.code.pushMany(last, ALL);
@@ -394,7 +394,7 @@ class Parser {
     this.adjust(this.expressionList(), base, count);
   }
 
-  /** Pushes the last expression of a list, so that there are exactly `count` values from `base` on. */
+  /** Pushes a list's last expression, so that there are exactly `count` values starting at `base`. */
   private adjust(last: Expression, base: number, count: number): void {
     const { code } = this;
     const missing = base + count - last.base;

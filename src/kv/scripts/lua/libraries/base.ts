@@ -1,4 +1,4 @@
-/** Lua's basic functions, as far as Redis offers them. */
+/** The subset of Lua's basic functions that Redis provides. */
 import { compile, SCRIPT_BYTES_MAX } from '../compiler/parser.js';
 import { numberToString } from '../numbers.js';
 import { allocateString, StringBuilder } from '../strings.js';
@@ -44,7 +44,7 @@ function raise(runtime: Runtime, args: LuaValue[]): never {
   throw level > 0 ? machineOf(runtime).raise(level, args[0]) : new LuaError(args[0]);
 }
 
-/** The value of a Lua error. Scripts can't catch anything else. */
+/** Returns the value of a Lua error. Scripts can't catch any other kind of exception. */
 function caught(error: unknown): LuaValue {
   if (!(error instanceof LuaError)) throw error;
   return error.value;
@@ -166,7 +166,7 @@ function tonumber(runtime: Runtime, args: LuaValue[]): LuaValue {
   return parseUnsigned(text.toLowerCase(), base);
 }
 
-/** Like C's `strtoul` with 64 bits: too large a number saturates, and a negative one wraps around. */
+/** Works like C's 64-bit `strtoul`: a number that is too large saturates, and a negative number wraps around. */
 function parseUnsigned(text: string, base: number): number | undefined {
   const isSpace = (at: number): boolean => ' \t\n\v\f\r'.includes(text.charAt(at));
   let at = 0;
@@ -177,7 +177,7 @@ function parseUnsigned(text: string, base: number): number | undefined {
   if (isNegative || text[at] === '+') at++;
   if (base === 16 && text.startsWith('0x', at)) at += 2;
   if (at >= end) return undefined;
-  // Two halves keep the value exact until it is rounded once, at the end.
+  // Computing in two 32-bit halves keeps the value exact until it is rounded once, at the end.
   const half = 0x1_0000_0000;
   let high = 0;
   let low = 0;
@@ -210,7 +210,7 @@ function loadSource(runtime: Runtime, source: string, name: string): Results {
     displayName(name, RUNTIME_NAME_BYTES),
     machine.depth,
   );
-  // The compiler's own budget limits its work until that work is charged here.
+  // The work is charged only after compiling. Until then, the compiler's own budget limits it.
   runtime.budget.charge(steps);
   runtime.budget.allocate(memoryBytes);
   return typeof result === 'string'
@@ -243,7 +243,7 @@ function* load(runtime: Runtime, args: LuaValue[]): Task {
 
 // Memory. Scripts can't see or control V8's collector, which differs between replicas.
 
-/** What the request's scripts have allocated so far, including garbage. */
+/** The memory that the request's scripts have allocated so far, in KiB, including garbage. */
 function allocatedKib(runtime: Runtime): number {
   return runtime.budget.allocatedBytes / 1024;
 }

@@ -1,17 +1,17 @@
-/** The `bit` library: operations on 32 bits, whose results are signed. */
+/** The `bit` library: 32-bit operations with signed results. */
 import { allocateString } from '../strings.js';
 import type { LuaValue, NativeBody, Runtime, Task } from '../values.js';
 import { checkNumber, defineLibrary } from '../library.js';
 
 /** 2^52 + 2^51. Adding it rounds a number to an integer, which ends up in the low bits of the sum. */
 const ROUNDING_OFFSET = 6755399441055744;
-/** Operations with more operands can pause. */
+/** Operations with more operands than this can pause. */
 const DIRECT_OPERANDS_MAX = 4;
 const TASK_STEPS = 15;
 const HEX_STEPS = 15;
 const HEX_DIGITS_MAX = 8;
 
-/** Only used within one call. */
+/** A scratch buffer. Its contents aren't kept between calls. */
 const view = new DataView(new ArrayBuffer(8));
 
 type Operation = (a: number, b: number) => number;

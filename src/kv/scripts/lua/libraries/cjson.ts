@@ -39,9 +39,9 @@ class JsonSettings {
   numberPrecision = 14;
   /** Has no effect. */
   keepBuffer: Switch = 'on';
-  /** For NaN and the infinities. */
+  /** How to encode NaN and the infinities. */
   encodeInvalidNumbers: Switch | 'null' = 'off';
-  /** For NaN, the infinities, hexadecimal numbers, a plus sign and leading zeros. */
+  /** Whether to accept NaN, the infinities, hexadecimal numbers, a plus sign and leading zeros. */
   decodeInvalidNumbers: Switch = 'on';
 }
 
@@ -71,7 +71,7 @@ class JsonEncoder implements FunctionJob {
   private readonly out: StringBuilder;
   private isStarted = false;
   private walk: TableWalk | null = null;
-  /** A string that is written up to `textAt`, or null. */
+  /** The string being written, or null. `textAt` is the position reached so far. */
   private text: string | null = null;
   private textAt = 0;
 
@@ -165,7 +165,7 @@ class JsonEncoder implements FunctionJob {
     this.continueString(text);
   }
 
-  /** Writes up to the next escape sequence, or one piece. */
+  /** Writes the string up to the next escape sequence, but at most `PIECE_BYTES` bytes. */
   private continueString(text: string): void {
     const { out, textAt: start } = this;
     const pieceEnd = Math.min(text.length, start + PIECE_BYTES);
@@ -188,7 +188,7 @@ const TOKEN_STEPS = 2;
 const ESCAPE_STEPS = 3;
 /** The cost of a number that isn't a short integer. */
 const NUMBER_STEPS = 16;
-/** A number ends after this many bytes, since converting it can't pause. */
+/** At most this many bytes are read as one number, because the conversion can't pause. */
 const NUMBER_BYTES_MAX = PIECE_BYTES;
 /** Integers with up to this many digits are exact in a double. */
 const EXACT_DIGITS_MAX = 15;
@@ -209,7 +209,7 @@ const IS_IN_NUMBER = Uint8Array.from({ length: 256 }, (_, byte) =>
 const ESCAPE_LETTERS = '"\\/bfnrt';
 const ESCAPED_BYTES = '"\\/\b\f\n\r\t';
 
-/** What may come next, as error messages name it. */
+/** The tokens that may come next, as they are named in error messages. */
 const Expected = {
   value: 'value',
   key: 'object key string',
@@ -230,14 +230,14 @@ interface Container {
   key: string;
 }
 
-/** `cjson.decode`. Strings are bytes: UTF-8 isn't validated, and `\u` escapes are converted to it. */
+/** `cjson.decode`. Strings are bytes: UTF-8 isn't validated, and `\u` escapes are converted to UTF-8. */
 class JsonDecoder implements FunctionJob {
   private readonly budget: WorkBudget;
   private at = 0;
   private tokenStart = 0;
   private expected: Expected = Expected.value;
   private open: Container | null = null;
-  /** The start of a string that has escapes or is long, while it is being read. */
+  /** The part read so far of a string that is long or has escapes. */
   private partial: StringBuilder | null = null;
   private result: LuaValue;
 
@@ -269,7 +269,7 @@ class JsonDecoder implements FunctionJob {
     return this.result;
   }
 
-  /** Zero at the end. As in Redis, a zero byte ends the text too. */
+  /** Returns 0 at the end of the text. As in Redis, a zero byte also ends the text. */
   private byteAt(position: number): number {
     return position < this.text.length ? this.text.charCodeAt(position) : 0;
   }
@@ -391,7 +391,7 @@ class JsonDecoder implements FunctionJob {
     this.addValue(stringToNumber(numeral, this.budget), 'T_NUMBER');
   }
 
-  /** Reads up to the end of the string or the next escape sequence, or one piece. */
+  /** Reads up to the end of the string or the next escape sequence, but at most `PIECE_BYTES` bytes. */
   private readString(): void {
     const { text, at: start, budget } = this;
     const pieceEnd = Math.min(text.length, start + PIECE_BYTES);

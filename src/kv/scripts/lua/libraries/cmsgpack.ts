@@ -108,7 +108,9 @@ class Packer implements FunctionJob {
     }
   }
 
-  /** Writes an integer with the first type that it fits into. `firstType` has `firstSize` bytes. */
+  /**
+   * Writes an integer using the smallest type that can hold it, starting with `firstType`, which has `firstSize` bytes.
+   */
   private writeSized(firstType: number, firstSize: 1 | 2, integer: number): void {
     const magnitude = integer < 0 ? -2 * integer - 1 : integer;
     let type = firstType;
@@ -132,7 +134,7 @@ interface Container {
   readonly table: LuaTable;
   readonly isMap: boolean;
   readonly parent: Container | null;
-  /** Keys and values count separately. */
+  /** The number of elements left to read. Keys and values count separately. */
   remaining: number;
   key: LuaValue;
 }
@@ -196,7 +198,7 @@ class Unpacker implements FunctionJob {
     return at;
   }
 
-  /** Redis reads even an unsigned integer of 64 bits as signed. */
+  /** Redis reads 64-bit integers as signed, even if their type is unsigned. */
   private readInteger(size: number, isSigned = size === 8): number {
     this.runtime.budget.charge(VALUE_STEPS + size);
     return unpackInteger(this.text, this.skip(size), size, 'big', isSigned);

@@ -1,4 +1,4 @@
-/** Lua's `coroutine` library. The interpreter does the switching, when a task yields `Resume` or `Suspend`. */
+/** Lua's `coroutine` library. The interpreter switches between coroutines when a task yields `Resume` or `Suspend`. */
 import { LuaError, NativeFunction, type LuaValue, type Runtime, type Task } from '../values.js';
 import { Closure, machineOf, Resume, Suspend, Thread } from '../vm/machine.js';
 import { defineLibrary } from '../library.js';

@@ -57,7 +57,7 @@ function extreme(sign: 1 | -1): (runtime: Runtime, args: LuaValue[]) => number {
 function fmod(runtime: Runtime, args: LuaValue[]): number {
   const x = checkNumber(runtime, args, 0);
   const y = checkNumber(runtime, args, 1);
-  // `%` is exact, and its time grows with the bits of the quotient.
+  // `%` is exact, so its running time grows with the number of bits in the quotient.
   runtime.budget.charge(4 + (Math.max(0, binaryExponent(x) - binaryExponent(y)) >> 2));
   return x % y;
 }
@@ -89,7 +89,7 @@ class RandomNumbers {
   private low = 0;
 
   constructor(runtime: Runtime) {
-    // Consecutive seeds would give similar first numbers.
+    // Scramble the seed, because consecutive seeds would produce similar first numbers.
     this.seed(new Prng(runtime.seed).u32());
   }
 
@@ -98,7 +98,7 @@ class RandomNumbers {
     this.low = ((seed & 0xff) << 16) | 0x330e;
   }
 
-  /** In [0, 1). */
+  /** Returns a number in [0, 1). */
   next(): number {
     const low = this.low * 0xece66d + 11;
     this.high = (this.high * 0xece66d + this.low * 0x5de + Math.floor(low / HALF_STATE)) & (HALF_STATE - 1);

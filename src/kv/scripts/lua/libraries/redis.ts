@@ -31,7 +31,7 @@ import { defineLibrary } from '../library.js';
 export { readArguments } from '../codecs/resp-reader.js';
 export { writeErrorReply } from '../codecs/resp-writer.js';
 
-/** The most bytes that the arguments of one command may have in total. */
+/** The maximum total size of one command's arguments. */
 export const COMMAND_BYTES_MAX = 64 * 1024 * 1024;
 /** Larger buffers aren't kept for the next command. */
 const KEPT_BYTES_MAX = 256 * 1024;
@@ -49,7 +49,7 @@ export class RedisSession {
   /** Set by the engine before the script starts. */
   host: ScriptHost | null = null;
   version: 2 | 3 = 2;
-  /** The largest command that was charged for. Only one is in memory at a time. */
+  /** The size of the largest command charged so far. Only one command is in memory at a time. */
   commandBytesCharged = KEPT_BYTES_MAX;
 }
 
@@ -79,7 +79,7 @@ class CommandBuffers implements Arguments {
   }
 
   end(index: number): number {
-    // Positions left from earlier commands would differ between replicas.
+    // Clamp the index, because positions left over from earlier commands would differ between replicas.
     return this.ends[Math.min(index, this.count - 1)] as number;
   }
 }
@@ -94,7 +94,7 @@ class Command implements Job {
   private readonly buffers = spareBuffers ?? new CommandBuffers();
   private readonly session: RedisSession;
   private isSent = false;
-  /** How much of the current argument is written. */
+  /** How much of the current argument has been written. */
   private offset = 0;
   /** Set if the arguments were rejected. */
   private problem: string | null = null;
@@ -217,7 +217,7 @@ function* checkPermission(runtime: Runtime, args: LuaValue[]): Task {
   return command.isAllowed();
 }
 
-/** Only used within one `advance`. */
+/** A scratch buffer. Its contents aren't kept between calls of `advance`. */
 const sha1Piece = new ByteWriter(PIECE_BYTES);
 
 class Sha1Job implements FunctionJob {
@@ -282,9 +282,9 @@ function setResp(runtime: Runtime, args: LuaValue[]): Results {
   return NO_RESULTS;
 }
 
-/** Only checks its argument: every write is replicated. */
+/** Only validates its argument, because every write is always replicated. */
 function setRepl(runtime: Runtime, args: LuaValue[]): Results {
-  // The wrong count in this message is Redis' own.
+  // The argument count in this message is wrong, but matches Redis.
   if (args.length !== 1) fail(runtime, 'redis.set_repl() requires two arguments.');
   const flags = toInteger(runtime, args[0]) ?? 0;
   if (!(flags >= 0 && flags <= REPL_ALL))
@@ -292,7 +292,7 @@ function setRepl(runtime: Runtime, args: LuaValue[]): Results {
   return NO_RESULTS;
 }
 
-/** Only checks its arguments: every replica and every replay would log the message again. */
+/** Only validates its arguments. Otherwise every replica and every replay would log the message again. */
 function log(runtime: Runtime, args: LuaValue[]): Results {
   if (args.length < 2) fail(runtime, 'redis.log() requires two arguments or more.');
   const level = toInteger(runtime, args[0]) ?? fail(runtime, 'First argument must be a number (log level).');

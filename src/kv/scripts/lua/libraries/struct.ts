@@ -15,7 +15,7 @@ import { checkInteger, checkNumber, checkString, defineLibrary, RESULTS_MAX } fr
 const OPTION_STEPS = 3;
 const NUMBER_STEPS = 4;
 const INTEGER_BYTES_MAX = 32;
-/** What `!` selects without a number. */
+/** The alignment that `!` selects if no number follows it. */
 const NATIVE_ALIGNMENT = 8;
 const COUNT_MAX = 0x7fffffff;
 const COUNT_DIGITS_MAX = 100;
@@ -49,7 +49,7 @@ abstract class FormatJob implements FunctionJob {
 
   abstract results(): Results;
 
-  /** Handles the field at `position`, and moves past it. The size of a variable field is 0. */
+  /** Handles the field at `position`, and moves past it. `size` is 0 for a variable-length field. */
   protected abstract field(type: FieldType, size: number): void;
 
   /** Whether an unknown option is skipped instead of rejected. */
@@ -111,7 +111,8 @@ abstract class FormatJob implements FunctionJob {
     if (size > INTEGER_BYTES_MAX)
       throw this.runtime.error(`integral size ${size} is larger than limit of ${INTEGER_BYTES_MAX}`);
     this.runtime.budget.charge(NUMBER_STEPS + size);
-    // Redis also uses the mask for sizes that aren't powers of two, where it doesn't round to a multiple.
+    // Redis uses this mask even for sizes that aren't powers of two, although the result then isn't a multiple of the
+    // size.
     const mask = Math.min(size, this.alignment) - 1;
     if (mask > 0) this.field('padding', (mask + 1 - (this.position & mask)) & mask);
     this.field(type, size);

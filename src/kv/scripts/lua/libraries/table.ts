@@ -17,7 +17,7 @@ import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } f
 
 /** The maximum number of elements to move without a pause. */
 const MOVE_ELEMENTS_MAX = 16_384;
-/** Two copies of an element, and a boxed number. */
+/** The memory needed to sort one element: two copies of it, and a boxed number. */
 const SORT_ELEMENT_BYTES = 32;
 /** The cost of starting and finishing a task. */
 const TASK_STEPS = 10;

@@ -10,7 +10,10 @@ import type { LuaValue, Runtime, Task } from '../values.js';
 const FLAGS = '-+ #0';
 const Flag = { left: 1, plus: 2, space: 4, alternate: 8, zeros: 16 } as const;
 const DEFAULT_FLOAT_PRECISION = 6;
-/** `%s` without a precision copies a string of this length whole. A shorter one ends at its first zero byte. */
+/**
+ * `%s` without a precision copies a string of at least this length in full. A shorter string ends at its first zero
+ * byte.
+ */
 const WHOLE_STRING_BYTES = 100;
 const INT64_LIMIT = powerOfTwo(63);
 
@@ -18,7 +21,7 @@ const FORMAT_STEPS = 10;
 const DIRECTIVE_STEPS = 10;
 /** The cost of converting a number that isn't a safe decimal integer. */
 const RADIX_STEPS = 20;
-/** Bytes that `%q` scans without a pause. */
+/** The number of bytes that `%q` scans without pausing. */
 const QUOTE_BYTES = 4096;
 
 /** `%[flags][width][.precision]conversion`. */
@@ -130,7 +133,7 @@ function untilZeroByte(text: string): string {
   return zero < 0 ? text : text.slice(0, zero);
 }
 
-/** Fills the directive's width. Zeros go between the prefix (a sign or "0x") and the digits. */
+/** Pads the text to the directive's width. Zeros go between the prefix (a sign or "0x") and the digits. */
 function pad(prefix: string, body: string, { flags, width }: Directive, allowsZeros: boolean): string {
   const missing = width - prefix.length - body.length;
   if (missing <= 0) return prefix + body;
@@ -150,7 +153,7 @@ function toInt64(n: number): number {
   return Math.abs(n) < INT64_LIMIT ? Math.trunc(n) : -INT64_LIMIT;
 }
 
-/** The digits of an integer modulo 2^64, at least as many as the precision. */
+/** The digits of an integer modulo 2^64, padded with zeros to the precision. */
 function integerDigits(n: number, radix: number, { precision }: Directive, budget: WorkBudget): string {
   if (n === 0 && precision === 0) return '';
   const isSimple = radix === 10 && n >= 0 && n <= Number.MAX_SAFE_INTEGER;
@@ -195,7 +198,7 @@ function formatReal(
 function alternateForm(text: string, significantDigits: number): string {
   const end = text.includes('e') ? text.indexOf('e') : text.length;
   const mantissa = text.slice(0, end) + (text.includes('.') ? '' : '.');
-  // In "0.00123" only the last three digits are significant. In "0." the zero is.
+  // In "0.00123", only the last three digits are significant. In "0.", the zero is significant.
   let first = 0;
   while (first < end - 1 && (mantissa[first] === '0' || mantissa[first] === '.')) first++;
   return mantissa.padEnd(significantDigits + Math.max(first, 1), '0') + text.slice(end);

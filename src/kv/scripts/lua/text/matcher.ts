@@ -8,16 +8,19 @@ import type { WorkBudget } from '../../../work-budget.js';
 import { substring } from '../strings.js';
 import { DepthCost, type LuaValue, type Runtime, type Task } from '../values.js';
 
-/** Bounds the work for one set, which can't pause. Plain text may be longer. */
+/** Limits the work of matching one character set, which can't pause. The limit doesn't apply to plain text searches. */
 export const PATTERN_BYTES_MAX = 256 * 1024;
-/** As in Lua. It also lets one integer hold a bit for each capture. */
+/** The same limit as in Lua. It also lets one integer hold a bit for each capture. */
 const CAPTURES_MAX = 32;
-/** Steps after which `advance` returns. It's fixed, so that nothing depends on where the slices of a request end. */
+/**
+ * The number of steps after which `advance` returns. It is fixed, so that nothing depends on where a request's time
+ * slices end.
+ */
 const ADVANCE_STEPS = 4096;
 const SETUP_STEPS = 10;
-/** Bytes of plain text that are compared one by one, before the rest is compared at once. */
+/** The number of plain text bytes that are compared one by one before the rest is compared in one operation. */
 const PREFIX_BYTES = 32;
-/** The end of a position capture, `()`. */
+/** A special end value that marks a position capture, `()`. */
 const POSITION = -1;
 
 const DOLLAR = 0x24;
@@ -30,7 +33,7 @@ const QUESTION_MARK = 0x3f;
 /** How the pattern is read. In `gmatch`, a leading `^` is an ordinary character. */
 export type Syntax = 'pattern' | 'unanchored' | 'plain';
 
-/** A repeated item that could also match another number of bytes. */
+/** A backtracking point: a repeated item that could also match a different number of bytes. */
 interface Choice {
   readonly previous: Choice | null;
   readonly depth: number;
@@ -58,9 +61,9 @@ export class Matcher {
   private isFinished = false;
   /** The position in the pattern. */
   private item = 0;
-  /** Bytes after `position` that the current item has consumed, if it was interrupted. */
+  /** The number of bytes after `position` that the current item has consumed, if it was interrupted. */
   private progress = 0;
-  /** Unclosed delimiters in those bytes, for `%b`. */
+  /** The number of unclosed delimiters in those bytes, for `%b`. */
   private nesting = 0;
   /** The top of the backtracking stack. */
   private choice: Choice | null = null;
@@ -336,7 +339,7 @@ export class Matcher {
     return at;
   }
 
-  /** Continues after a repetition that ends at `position`, and remembers the other possibilities. */
+  /** Continues after a repetition that ends at `position`, and saves the alternatives for backtracking. */
   private choose(suffix: number, shortest: number, position: number): boolean {
     const { choice: previous, item, captureCount, openCaptures } = this;
     if (position > shortest || this.patternByte(suffix) === DASH) {
@@ -353,7 +356,7 @@ export class Matcher {
     return true;
   }
 
-  /** Continues with the latest choice that has another possibility, or else at the next start. */
+  /** Resumes at the latest choice that has an untried alternative. If there is none, tries the next start position. */
   private backtrack(): void {
     for (let { choice } = this; choice !== null; choice = choice.previous) {
       const isLazy = this.patternByte(choice.suffix) === DASH;
@@ -423,7 +426,7 @@ function itemEnd(pattern: string, start: number): number {
   const first = pattern.charCodeAt(start);
   if (first === PERCENT) return start + 1 < pattern.length ? start + 2 : -1;
   if (first !== OPEN_BRACKET) return start + 1;
-  // A `]` in the first place is a member of the set.
+  // A `]` in the first position is a member of the set.
   const members = pattern[start + 1] === '^' ? start + 2 : start + 1;
   for (let at = members; at < pattern.length; at++) {
     const code = pattern.charCodeAt(at);

@@ -171,9 +171,9 @@ function* expand(runtime: Runtime, template: string, matcher: Matcher, out: Stri
 // The other functions, except `format`.
 
 const ROPE_NODE_BYTES = 32;
-/** Bytes that `lower`, `upper` and `reverse` convert without a pause. */
+/** The number of bytes that `lower`, `upper` and `reverse` convert without pausing. */
 const CHUNK_BYTES = 4096;
-/** Never in use across a pause. */
+/** A scratch buffer, which is never in use across a pause. */
 const chunk = new Uint8Array(CHUNK_BYTES);
 
 /** Converts a position that may be relative to the end into a 1-based position. */
@@ -219,7 +219,7 @@ function rep(runtime: Runtime, args: LuaValue[]): string {
   const count = checkInteger(runtime, args, 1);
   if (count <= 0 || text === '') return '';
   allocateString(runtime.budget, text.length * count);
-  // V8 doubles the text with one rope node at a time.
+  // V8 repeats the text by doubling it, and each doubling allocates a rope node.
   runtime.budget.allocate(ROPE_NODE_BYTES * 2 * (32 - Math.clz32(count)));
   return text.repeat(count);
 }

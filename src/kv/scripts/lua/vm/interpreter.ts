@@ -27,7 +27,7 @@ import {
 
 /** Throwing an exception is slow in V8. Charged each time that an error reaches this loop. */
 const THROW_STEPS = 400;
-/** The cost of creating a generator, or of resuming one to receive the results of its call. */
+/** The cost of creating a generator, or of resuming it with the results of a call that it made. */
 const TASK_STEPS = 8;
 
 export class Interpreter {
@@ -38,7 +38,9 @@ export class Interpreter {
   private isStarted = false;
   /** Whether `error` is propagating to a task that may catch it. */
   private isUnwinding = false;
-  /** Whether the top task has yielded only to pause. Resuming it is free, or pauses would change the charges. */
+  /**
+   * Whether the top task has yielded only to pause. Resuming it must be free, so that pauses don't affect the charges.
+   */
   private isTaskPaused = false;
 
   constructor(private readonly machine: Machine) {}
@@ -70,7 +72,7 @@ export class Interpreter {
     }
     for (;;) {
       if (budget.shouldPause) {
-        // Instructions don't check whether their step exceeds the budget.
+        // Instructions don't check whether they exceed the budget, so check it here.
         budget.charge(0);
         return false;
       }
@@ -90,7 +92,7 @@ export class Interpreter {
     }
   }
 
-  /** Returns true if it is the main thread. */
+  /** Returns true if the finished thread is the main thread. */
   private finishThread(thread: Thread): boolean {
     const { machine } = this;
     if (thread.resumer === null) {
@@ -140,7 +142,7 @@ export class Interpreter {
 
 /** The cost of a table lookup, in addition to the instruction's step. */
 const LOOKUP_STEPS = 1;
-/** Mostly the garbage collector's work, if the table survives. */
+/** The cost of creating a table. Most of it is garbage collection work, if the table survives. */
 const NEW_TABLE_STEPS = 10;
 const FOR_VALUE_NAMES = ['initial value', 'limit', 'step'];
 
@@ -173,7 +175,8 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
     const b = code[pc + 2] as number;
     const c = code[pc + 3] as number;
     frame.pc = pc += INSTRUCTION_WORDS;
-    // Instructions that may need a metamethod leave the switch with their result. The others continue the loop.
+    // Instructions that may need a metamethod break out of the switch with their result. All other instructions
+    // continue the loop.
     let result: LuaValue | Call;
 
     // V8 builds a jump table only if the cases are literals.
@@ -368,6 +371,6 @@ function prepareFor(machine: Machine, slot: number): void {
     if (number === undefined) throw machine.error(`'for' ${FOR_VALUE_NAMES[i]} must be a number`);
     stack[slot + i] = number;
   }
-  // The loop begins by adding the step.
+  // Subtract the step, because the loop begins by adding it.
   stack[slot] = (stack[slot] as number) - (stack[slot + 2] as number);
 }

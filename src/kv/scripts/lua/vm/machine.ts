@@ -1,8 +1,8 @@
 /**
- * One run of a script: its threads, and how functions are called and return.
+ * One run of a script: its threads, function calls and returns.
  *
- * No method here runs Lua code. A call only pushes a frame, which the loop in interpreter.ts picks up, so V8's stack stays
- * flat whatever the script does.
+ * No method here runs Lua code. A call only pushes a frame, which the loop in interpreter.ts picks up, so V8's stack
+ * stays flat whatever the script does.
  */
 import type { WorkBudget } from '../../../work-budget.js';
 import {
@@ -65,13 +65,13 @@ export class Frame {
   /** Exactly one of `closure` and `native` is set. */
   closure: Closure | null = null;
   native: NativeFunction | null = null;
-  /** The rest of the work of `native`. */
+  /** The task that finishes the work of `native`. */
   task: Task | null = null;
   /** The position of the next instruction. */
   pc = 0;
   /** The extra arguments are in the slots just below `base`. */
   varargCount = 0;
-  /** The callers that tail calls have replaced with this frame. */
+  /** The number of calling frames that tail calls have replaced with this frame. */
   tailCalls = 0;
   /** The list of upvalues that refer to its registers. */
   openUpvalues: Upvalue | null = null;
@@ -91,7 +91,7 @@ export class Frame {
     readonly canYield: boolean,
   ) {}
 
-  /** A word of the running instruction of a Lua function. */
+  /** Returns one word of the instruction that this Lua function is running. */
   instructionWord(index: number): number {
     return this.closure?.chunk.code[this.pc - INSTRUCTION_WORDS + index] ?? 0;
   }
@@ -134,11 +134,14 @@ export class Resume extends Call {}
 /** Yielded by a task to suspend the running coroutine. Evaluates to the values that it is resumed with. */
 export class Suspend extends Call {}
 
-/** The most arguments or results of one call. It bounds the work of library functions that loop over their arguments. */
+/**
+ * The maximum number of arguments or results in one call. It bounds the work of library functions that loop over their
+ * arguments.
+ */
 const VALUES_MAX = 32_000;
 const STACK_SLOTS_MAX = 1_000_000;
 
-/** Upper estimates of V8's memory. A slot includes spare capacity and a boxed number. */
+/** Upper estimates of the memory that V8 uses. A slot includes spare capacity and a boxed number. */
 const SLOT_BYTES = 32;
 const FRAME_BYTES = 128;
 const CLOSURE_BYTES = 128;
@@ -150,7 +153,7 @@ const THREAD_BYTES = 768;
 const CALL_STEPS = 3;
 const NATIVE_CALL_STEPS = 4;
 const NESTED_CALL_STEPS = 4;
-// Mostly the garbage collector's work, if the object survives.
+// The cost of creating these objects is mostly garbage collection work, if they survive.
 const FRAME_STEPS = 10;
 const CLOSURE_STEPS = 12;
 const THREAD_STEPS = 100;
@@ -290,7 +293,7 @@ export class Machine implements OperatorRuntime {
     return (frame.openUpvalues = new Upvalue(this.thread.stack, slot, frame.openUpvalues));
   }
 
-  /** Moves the captured locals from `firstSlot` on out of their registers. */
+  /** Moves the captured locals at `firstSlot` and above out of their registers. */
   closeUpvalues(frame: Frame, firstSlot: number): void {
     let visited = 0;
     let kept: Upvalue | null = null;
@@ -384,7 +387,7 @@ export class Machine implements OperatorRuntime {
     }
   }
 
-  /** Calls a metamethod, or a function for a task, in the free slots from `slot` on. */
+  /** Calls a metamethod, or a function on behalf of a task, using the free slots starting at `slot`. */
   callNested({ callee, args }: Call, slot: number, resultSlot: number, resultCount: number): void {
     this.budget.charge(NESTED_CALL_STEPS);
     this.copyValues(args, 0, args.length, slot + 1, ALL);

@@ -39,7 +39,10 @@ const METAMETHOD_LOOKUP_STEPS = 3;
 const CONCAT_STEPS = 3;
 /** V8 compares strings about this fast. */
 const COMPARED_BYTES_PER_STEP = 8;
-/** V8 defers the copying for `+`. Longer strings are copied at once, so that the work is done when it is charged. */
+/**
+ * V8 defers the copying for `+`. Strings longer than this are copied immediately, so that the work is done when it is
+ * charged.
+ */
 const DEFERRED_CONCAT_BYTES_MAX = 128;
 
 const STRING_METATABLE = defineLibrary({ __index: STRING_LIBRARY });
@@ -188,7 +191,7 @@ export function concat(
     throw isText(a)
       ? operandError(runtime, 'concatenate', b, bOperand)
       : operandError(runtime, 'concatenate', a, aOperand);
-  // The metamethod may keep a tail that hasn't been paid for.
+  // The metamethod may keep a reference to a `concatTail` result that hasn't been charged yet.
   if (typeof b === 'string') allocateString(budget, b.length);
   return call;
 }
@@ -270,7 +273,7 @@ export const NEXT_ELEMENT = new NativeFunction('ipairs', (runtime, args) => {
   return value === undefined ? NO_RESULTS : [index, value];
 });
 
-/** Does the work of `iteratorCall` for the loop at `slot`. Returns false if the iterator has to be called after all. */
+/** Does the work of `iteratorCall` for the loop at `slot`. Returns false if the iterator has to be called normally. */
 export function iterateDirectly(stack: LuaValue[], slot: number, count: number, budget: WorkBudget): boolean {
   const iterator = stack[slot];
   const table = stack[slot + 1];
