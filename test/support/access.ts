@@ -37,7 +37,7 @@ export class FakeHasher implements PasswordHasher {
 
 export class MemoryAuditFiles implements AuditFiles {
   readonly lines: Record<AuditFileName, AuditLine['fields'][]> = { admin: [], access: [], data: [] };
-  /** Every write fails with this. */
+  /** If set, every write fails with this error. */
   error: Error | null = null;
 
   append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void {
@@ -46,7 +46,7 @@ export class MemoryAuditFiles implements AuditFiles {
   }
 }
 
-/** Without users until `setTable` is called. */
+/** There are no users until `setTable` is called. */
 export function createAccess(
   time: Clock & Timers,
   metrics: MetricsRegistry,
@@ -67,7 +67,7 @@ export function createAccess(
   );
 }
 
-/** Handlers of a gRPC listener that serves everybody. */
+/** Handlers for a gRPC listener that requires no login. */
 export function withoutLogins(control: ControlHandler, cache: CacheHandler, isReady: boolean): RpcHandlers {
   return {
     logIn: (_caller, _authorization, done) => done({ refusal: null, control, cache }),

@@ -1,4 +1,4 @@
-/** Certificates for tests: a CA of their own, and what it issues. All are PEM texts, which settings accept in place of files. */
+/** A test CA and the certificates that it issues. All are PEM strings, which settings accept in place of file paths. */
 import 'reflect-metadata';
 import { KeyObject, webcrypto } from 'node:crypto';
 import { SubjectAlternativeNameExtension, X509CertificateGenerator } from '@peculiar/x509';
@@ -28,12 +28,12 @@ export class TestAuthority {
 }
 
 interface SelfSignedOptions {
-  /** Default: it names no host. */
+  /** By default, the certificate has no host name. */
   readonly host?: string;
   readonly signingAlgorithm?: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams;
 }
 
-/** A certificate that was signed with its own key. It names no purposes. */
+/** Creates a self-signed certificate that specifies no key usages. */
 export async function selfSigned(
   options: SelfSignedOptions = {},
 ): Promise<{ readonly cert: string; readonly key: string }> {

@@ -16,10 +16,13 @@ import {
 
 export interface Anatomy {
   readonly header: Uint8Array;
-  /** Each frame's section with its packed bytes, and how many plain bytes it holds. */
+  /** Each frame's section, including its compressed bytes, and its uncompressed length. */
   readonly frames: readonly { readonly bytes: Uint8Array; readonly plainBytes: number }[];
   readonly footer: Uint8Array;
-  /** Offsets at which a section or a frame's packed bytes begin, ascending, and the file's end. */
+  /**
+   * The offsets at which a section or a frame's compressed bytes begin, in ascending order, followed by the file's
+   * length.
+   */
   readonly boundaries: readonly number[];
 }
 

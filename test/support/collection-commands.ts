@@ -1,6 +1,7 @@
 /**
- * Random commands on lists, hashes, sets, sorted sets and streams. Most are valid and find the keys and elements that they name,
- * and the collections are near the size at which packed values become trees. Words have one character for each byte.
+ * Generates random commands for lists, hashes, sets, sorted sets and streams. Most are valid and refer to existing keys
+ * and elements. The collections are close to the size at which packed values become trees. Words use one character per
+ * byte.
  */
 import type { Prng } from '../../src/base/index.js';
 
@@ -58,7 +59,7 @@ const SYNTAX = {
 export type TypeName = keyof typeof SYNTAX;
 export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
 
-/** Commands that replace, copy or refuse a collection. `key` is a key of the type. */
+/** Commands that replace, copy or reject a collection. `key` is a key of the type under test. */
 const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [REPLACE] | TYPE key | EXISTS key key
   | EXPIRE key 1000000 | PERSIST key | SET key V [(GET | NX)] | GET key | MGET key key | APPEND key V)`;
 
@@ -76,18 +77,18 @@ const PHRASES: Readonly<Record<string, string>> = {
 
 /** All keys have this hash tag. */
 export const KEY_PREFIX = '{c}';
-/** A sorted set whose scores are all 0, since lexicographical ranges are undefined in any other. */
+/** A sorted set whose scores are all 0, because lexicographical ranges are undefined if scores differ. */
 export const LEX_KEY = `${KEY_PREFIX}lex`;
-/** So short that a blocking command that finds nothing hardly waits. */
+/** Short enough that a blocking command with nothing to return barely waits. */
 const SHORT_TIMEOUT_S = '0.002';
 
 const INT64_MAX = '9223372036854775807';
 const ID_PART_MAX = '18446744073709551615';
-/** Around the lengths at which records change their form. */
+/** Lengths near the thresholds at which records change their encoding. */
 const LONG_LENGTHS = [64, 65, 127, 128, 245, 250, 254, 255, 256, 2100, 4090, 4097, 17_000];
 const ODD_ELEMENTS = ['', '-1', '03', INT64_MAX, '9223372036854775808', '\x00\xff\r\n', 'm1\x00'];
 const ODD_SCORES = ['inf', '-inf', '-0', '0.1', '-2.5', '1e-7', '1e300', '9007199254740993', '0x10'];
-/** Around the most elements of a packed value. */
+/** Sizes below, at and above the maximum number of elements in a packed value. */
 const SIZES = [1, 4, 10, 60, 100, 125, 127, 128, 129, 140, 400];
 /** Enough for a tree of three levels. */
 const LARGE_SIZE = 3000;
@@ -131,7 +132,7 @@ const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
   timeout: () => SHORT_TIMEOUT_S,
   id: (prng) => (prng.chance(0.03) ? `${ID_PART_MAX}-${ID_PART_MAX}` : drawId(prng)),
   after: (prng) => `(${drawId(prng)}`,
-  // Ids from the clock would differ between servers.
+  // Ids that are generated from the clock would differ between servers.
   newid: (prng) =>
     prng.chance(0.05)
       ? prng.pick(['0-0', `9007199254740993-${ID_PART_MAX}`, `${ID_PART_MAX}-*`])
@@ -141,7 +142,7 @@ const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
   idle: (prng) => prng.pick(['0', '0', '0', '1000000']),
 };
 
-/** Splits `tokens` at each `|`, and takes one of the parts. */
+/** Splits `tokens` at each `|`, and picks one of the parts. */
 function choose(prng: Prng, tokens: readonly string[]): string[] {
   const choices: string[][] = [[]];
   let depth = 0;
@@ -173,7 +174,10 @@ function expand(prng: Prng, tokens: readonly string[]): string[] {
   return words;
 }
 
-/** Makes random calls of each command of a type, by the command's name (`container|name` for a subcommand). */
+/**
+ * Returns a generator of random calls for each of a type's commands, by command name (`container|name` for a
+ * subcommand).
+ */
 export function generatorsOf(type: TypeName): Map<string, (prng: Prng) => Words> {
   const lines = SYNTAX[type].trim().split(/[;\n]/).map(tokensOf);
   return new Map(
@@ -188,7 +192,7 @@ export function drawKeyCommand(prng: Prng, type: TypeName): Words {
   return expand(prng, tokensOf(ON_KEYS.replaceAll('key', type)));
 }
 
-/** Commands that give some keys of the type their elements. */
+/** Returns commands that fill some keys of this type with elements. */
 export function drawFill(prng: Prng, type: TypeName): Words[] {
   const fill = (key: string): Words[] => {
     const size = prng.chance(0.02) ? LARGE_SIZE : prng.pick(SIZES);
@@ -219,7 +223,7 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
   return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
 }
 
-/** Gives a blocking command a short timeout, unless its own matches `kept`. */
+/** Gives a blocking command a short timeout, unless its existing timeout matches `kept`. */
 export function withShortTimeout(words: Words, kept: RegExp | null = null): Words {
   const [name = ''] = words;
   const isLast = /^(b[lr]pop|bzpopm(in|ax)|blmove|brpoplpush)$/i.test(name);

@@ -1,4 +1,4 @@
-/** Runs the real plans and the real driver of transactions across shards on state machines in memory, one step after the other. */
+/** Runs cross-shard transactions step by step on in-memory state machines, using the real plans and the real driver. */
 import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
 import { createGatewayMetrics, type ResultSink, type ShardRange } from '../../src/gateway/index.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
@@ -33,7 +33,7 @@ export class DirectTransactions {
     });
   }
 
-  /** As `CommandGateway.submitAtomic`, but returns the result, after all shards have finished. */
+  /** Like `CommandGateway.submitAtomic`, but returns the result once all shards have finished. */
   run(
     request: Uint8Array,
     placements: KeyPlacements,

@@ -6,10 +6,10 @@ import { encodeTokenId, type JoinToken } from '../../src/codec/index.js';
 export type Side = (send: Send) => Handshake;
 
 export interface Shaken {
-  /** Null: that side still waits for bytes. */
+  /** Null if that side is still waiting for bytes. */
   readonly dialer: Outcome | null;
   readonly listener: Outcome | null;
-  /** What was sent, in turns, beginning with the dialer. */
+  /** The messages that were sent. The sides alternate, starting with the dialer. */
   readonly messages: readonly Uint8Array[];
 }
 

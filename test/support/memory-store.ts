@@ -1,4 +1,4 @@
-/** A target for backups in memory, which a test can break at any step. */
+/** An in-memory backup target, which a test can make fail at any step. */
 import { concatBytes } from '../../src/base/index.js';
 import type { BackupStore } from '../../src/operations/backups/target.js';
 

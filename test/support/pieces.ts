@@ -1,4 +1,4 @@
-/** Frames between nodes and their pieces, each as one array of bytes. */
+/** Helpers that represent frames between nodes, and their pieces, as single byte arrays. */
 import { ByteWriter } from '../../src/base/index.js';
 import { FrameCutter } from '../../src/codec/index.js';
 import type { Crc32 } from '../../src/ports/index.js';
@@ -9,7 +9,7 @@ export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   return w.take();
 }
 
-/** The pieces of a frame whose first `headBytes` are given apart from the rest. */
+/** Cuts a frame into pieces. Its first `headBytes` bytes are passed separately from the rest. */
 export function cutFrame(frame: Uint8Array, crc32: Crc32, headBytes = 0): Uint8Array[] {
   const cutter = new FrameCutter(frame.subarray(0, headBytes), frame.subarray(headBytes), crc32);
   const pieces: Uint8Array[] = [];

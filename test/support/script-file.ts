@@ -38,7 +38,10 @@ function titleOf(file: string, cases: readonly Case[]): string {
   return first ? first.replace(/^#\s*/, '') : file;
 }
 
-/** One test per file of `folder`; `createRunner` makes a fresh world, its result runs one command line. */
+/**
+ * Defines one test per file in `folder`. `createRunner` creates a fresh world and returns a function that runs one
+ * command line.
+ */
 export function testScripts(folder: string, createRunner: () => (command: string) => string): void {
   const files = readdirSync(folder).filter((file) => file.endsWith('.txt'));
   for (const file of files.sort()) {

@@ -1,22 +1,22 @@
 /**
- * Safety, checked as it happens: every replica tells what it does (ReplicaObserver), and what it tells must fit what
- * every other replica ever told. The runner asks `check()` after every event, so that a violation stops the run at
- * the event that caused it.
+ * Checks safety while a run is in progress. Every replica reports what it does (ReplicaObserver), and each report must
+ * be consistent with all earlier reports from all replicas. The runner calls `check()` after every event, so that a
+ * violation stops the run at the event that caused it.
  *
- *  S1 one leader a term, per group
- *  S2 log matching: entries with one index and term are the same, and so is what precedes them
- *  S3 the committed prefix is one for all replicas and never changes; nobody overwrites what it committed
- *  S4 a new leader's log holds what is committed
- *  S5 replicas at one applied index have one state hash; entries are applied in order, once
- *  S6 a write that a client was told of is in a committed entry
- *  S7 every slot has one owner in a version of the shard map, whoever goes by it (map-agreement.ts)
- *  S9 no two shards serve a key, by their own states (key-owners.ts)
+ * - S1: A group has at most one leader per term.
+ * - S2: Entries with the same index and term are identical, and so are all entries before them (log matching).
+ * - S3: All replicas have the same committed prefix, and no replica overwrites a committed entry.
+ * - S4: A new leader's log contains all committed entries.
+ * - S5: Replicas at the same applied index have the same state hash. Entries are applied once, in order.
+ * - S6: Every write that was acknowledged to a client is in a committed entry.
+ * - S7: In each version of the shard map, every slot has the same owner on all nodes (map-agreement.ts).
+ * - S9: No two shards serve the same key, according to their own states (key-owners.ts).
  *
- * An exception in a state machine is a violation too (S5), although the node survives it.
+ * An exception in a state machine also violates S5, even though the node survives it.
  *
- * What a replica holds is known from what it told; a crash takes its unpersisted tail, so that after a restart the
- * checker knows only the committed part for certain and leaves the rest out until it is told again.
- * Memory: the maps keep the newest `WINDOW` facts of each group.
+ * The checker knows a replica's log only from its reports. A crash loses the log's unpersisted tail, so after a restart
+ * the checker keeps only the committed part and ignores the rest until it is reported again. To limit memory use, the
+ * maps keep only each group's newest `WINDOW` facts.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import {
@@ -44,11 +44,11 @@ const UNKNOWN_TERM: Term = -1;
 interface EntryFacts {
   readonly term: Term;
   readonly crc: number;
-  /** Term of the entry before; -1 while nobody told. */
+  /** The previous entry's term, or -1 if no replica has reported it yet. */
   previousTerm: Term;
 }
 
-/** An entry as it is told. */
+/** An entry as a replica reports it. */
 interface ToldEntry {
   readonly index: LogIndex;
   readonly term: Term;
@@ -62,7 +62,7 @@ interface GroupFacts {
   readonly committed: Map<LogIndex, { term: Term; crc: number }>;
   readonly hashes: Map<LogIndex, { hash: string; who: string }>;
   highestCommitted: LogIndex;
-  /** Values of entries up to here were noted. */
+  /** The unique values in all entries up to this index have been recorded. */
   highestSeen: LogIndex;
 }
 
@@ -72,11 +72,14 @@ interface ReplicaFacts {
   readonly log: Map<LogIndex, { term: Term; crc: number; data?: Uint8Array }>;
   last: LogIndex;
   commit: LogIndex;
-  /** -1 when not known: after a start the state comes from a checkpoint. */
+  /** -1 if unknown, because a replica that has just started loads its state from a checkpoint. */
   applied: LogIndex;
 }
 
-/** Marks a value as unique, so that it can be found in an entry's bytes whatever frame is around it. */
+/**
+ * Builds a unique value with a marker, so that it can be found in an entry's bytes regardless of the encoding around
+ * it.
+ */
 export function uniqueValue(client: number, count: number): string {
   return `<${client}.${count}>`;
 }
@@ -88,11 +91,11 @@ export class SafetyCheckers implements ReplicaObserver {
   violation: string | null = null;
   /** Set by tests that plant an exception in a state machine. */
   allowsMachineFailures = false;
-  /** Called when a leader is elected: some faults strike then. */
+  /** Called when a leader is elected. Some faults are injected at that moment. */
   onLeader: ((node: NodeId, group: GroupId, term: Term) => void) | null = null;
   /** Called when a state machine's entry is applied for the first time. */
   onEntry: ((group: GroupId, data: Uint8Array) => void) | null = null;
-  /** By history of a group. */
+  /** Keyed by group and history (see `group`). */
   private readonly groups = new Map<number, GroupFacts>();
   private readonly replicas = new Map<string, ReplicaFacts>();
   private readonly committedValues = new Set<string>();
@@ -102,12 +105,12 @@ export class SafetyCheckers implements ReplicaObserver {
 
   constructor(private readonly loop: SimLoop) {}
 
-  /** Throws what was found since the last call. */
+  /** Throws if a violation was found since the last call. */
   check(): void {
     if (this.violation !== null) throw new SafetyViolation(this.violation);
   }
 
-  /** A node starts again: what it had not committed may be gone. */
+  /** Called when a node restarts. Its uncommitted entries may have been lost. */
   onRestart(node: NodeId): void {
     for (const [key, replica] of this.replicas) {
       if (!key.startsWith(`${node}/`)) continue;
@@ -117,7 +120,7 @@ export class SafetyCheckers implements ReplicaObserver {
     }
   }
 
-  /** S6 */
+  /** Checks S6 for a value whose write was acknowledged. */
   onAcknowledgedValue(value: string): void {
     const unique = value.match(UNIQUE_VALUE)?.[0];
     if (unique !== undefined && !this.committedValues.has(unique)) {
@@ -174,7 +177,7 @@ export class SafetyCheckers implements ReplicaObserver {
       const entry = replica.log.get(i);
       if (!entry) continue;
       this.matchCommitted(facts, replica, i, entry.term, entry.crc);
-      // An entry that pauses answers its first requests before it counts as applied.
+      // If applying an entry pauses, its first requests get replies before the entry counts as applied.
       if (entry.data && i > facts.highestSeen) this.noteValues(entry.data);
       delete entry.data;
     }
@@ -303,7 +306,10 @@ export class SafetyCheckers implements ReplicaObserver {
     this.violation ??= `${rule}: ${what} (at ${this.loop.now().toFixed(3)} ms)`;
   }
 
-  /** A replica that went on alone after a lost majority begins another history, and so do those that follow it. */
+  /**
+   * A replica that is recovered alone after its group lost its majority starts a new history, which its later followers
+   * share.
+   */
   private group(group: GroupId, id: ReplicaId): GroupFacts {
     const history = Math.floor(id / REPLICA_ID_GAP) * GROUPS_MAX + group;
     if (!this.groups.has(history)) {
@@ -335,7 +341,7 @@ export class SafetyViolation extends Error {
   override readonly name = 'SafetyViolation';
 }
 
-/** Maps keep the order of insertion: the first key is the oldest. */
+/** Maps keep insertion order, so the first key is the oldest. */
 function forgetOldest<K, V>(map: Map<K, V>): void {
   if (map.size <= WINDOW) return;
   for (const key of map.keys()) {

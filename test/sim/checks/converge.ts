@@ -1,8 +1,9 @@
 /**
  * Liveness check: once all faults are repaired, the cluster must converge. Every group has one leader that all its
- * nodes recognize, and a configuration that isn't joint. Exactly its members exist, each on its assigned node, with the
- * same applied index and state hash and nothing uncommitted. Suspect replicas have been replaced, and removed replicas
- * have been deleted along with their files. Permanently excluded machines are ignored. When idle, every group quiesces.
+ * nodes recognize, and a configuration that isn't joint. A group's replicas are exactly its members. Each is on its
+ * assigned node, and all have the same applied index and state hash and no uncommitted entries. Suspect replicas have
+ * been replaced, and removed replicas have been deleted along with their files. Permanently excluded machines are
+ * ignored. When idle, every group quiesces.
  */
 import { must } from '../../../src/base/index.js';
 import type { ReplicaStatus } from '../../../src/node/api.js';
@@ -47,7 +48,10 @@ export function whatIsMissing(cluster: SimCluster): string | null {
   return null;
 }
 
-/** A node that replaced a lost one stays unready until an operator removes that one, which no run does (decision 0079). */
+/**
+ * A replacement node stays unready until an operator removes the lost node, and simulated runs never do that (decision
+ * 0079).
+ */
 function awaitsOperator(cluster: SimCluster, reason: string): boolean {
   const node = /quorate node remove (\d+)/.exec(reason)?.[1];
   return node !== undefined && cluster.isGone(Number(node));

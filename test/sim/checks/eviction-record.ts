@@ -1,9 +1,9 @@
 /**
- * Keeps a record of every item that a simulated cluster evicts, for the check of the history (chaos/history/evictions.ts).
+ * Records every item that a simulated cluster evicts, for the history check (chaos/history/evictions.ts).
  *
- * It reads the evictions in each entry right before a replica applies it, and looks the named items up in that replica's own
- * table. An item that the table lacks by then, or that was over by the log's time, was not evicted. So a bug that drops
- * other items than the log names is not excused.
+ * Right before a replica applies an entry, this reads the entry's evictions and looks up their items in that replica's
+ * table. An item that is already missing, or has expired by the log's time, doesn't count as evicted. The history check
+ * therefore still catches a bug that drops items other than those listed in the log.
  */
 import { assert, ByteReader, decodeUtf8 } from '../../../src/base/index.js';
 import { Item, Op, type Kv } from '../../../src/kv/index.js';
@@ -65,7 +65,7 @@ export class EvictionRecord {
       const hash = names.u64();
       const version = names.u64();
       const database = stateOf(kv).databases.findVersion(hash, version, item, mayLeaveMemory);
-      // An item that is on disk, or may go there, must stay.
+      // An item that is on disk, or may be moved to disk, must not be evicted.
       if (database < 0 || kv.rules.mayDemote(item)) continue;
       const name = `${hash} ${version}`;
       if (this.known.has(name)) continue;

@@ -15,9 +15,9 @@ import {
 } from '../../../src/base/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
-/** Keys that are tried for each placement. They hash to slots all over the range. */
+/** The key suffixes that are tested for each placement. They hash to slots across the whole range. */
 const PROBES = Array.from({ length: 32 }, (_, i) => `~${i}`);
-/** For the probes of a prefix. */
+/** The database in which to probe a placement that doesn't specify a database. */
 const ANY_DATABASE = 7;
 
 export interface ShardFacts {
@@ -56,7 +56,7 @@ export class KeyOwners {
     return this.shards.get(group);
   }
 
-  /** Takes a shard's state after an entry. Returns the violation, or null. */
+  /** Records a shard's state after an entry is applied. Returns the violation, or null. */
   take(group: GroupId, index: LogIndex, facts: ShardFacts): string | null {
     if (this.isLost || index <= (this.applied.get(group) ?? 0)) return null;
     const before = this.shards.get(group);
@@ -75,7 +75,7 @@ export class KeyOwners {
   }
 }
 
-/** A shard serves the keys that are in each of these. */
+/** A shard serves only the keys that are in all of the returned sets. */
 function servedBy({ ownership, isSealed }: ShardFacts): OwnedKeys[] {
   return isSealed && ownership.next !== null ? [ownership, ownership.next] : [ownership];
 }

@@ -23,7 +23,7 @@ export class MapAgreement {
       return `map ${map.version} of ${first.who} is ${first.text}, and of ${who} ${text}`;
     }
     this.known.set(map.version, { text, who });
-    // In order of insertion: the first is the oldest.
+    // Maps keep insertion order, so the first version is the oldest.
     for (const version of this.known.keys()) {
       if (this.known.size <= VERSIONS) break;
       this.known.delete(version);

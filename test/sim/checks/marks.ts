@@ -127,7 +127,7 @@ export class Marks implements ClusterMarks {
   }
 
   onLogLine(event: string, fields: Readonly<Record<string, unknown>>): void {
-    // The coordinator would just try again, and hide the bug.
+    // The coordinator would simply retry, which would hide the bug.
     if (event === "a hand-over's copy differs from its source")
       this.violation ??= `S10: ${event}: ${JSON.stringify(fields)}`;
     const mark = OF_LOG_LINES[event];

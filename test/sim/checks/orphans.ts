@@ -36,7 +36,7 @@ interface Running {
 }
 
 interface Orphan {
-  /** Includes everything that must stay unchanged. */
+  /** Identifies the orphan and the conditions for its cleanup. If the key changes, the orphan's timer restarts. */
   readonly key: string;
   readonly what: string;
   readonly msMax: number;

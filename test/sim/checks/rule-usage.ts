@@ -5,7 +5,7 @@
 import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
-/** A wrong count stays wrong, so it needn't be looked for after every entry. */
+/** An incorrect count stays incorrect, so there is no need to check after every entry. */
 const CHECKED_EVERY = 16;
 
 export class RuleViolation extends Error {
@@ -15,7 +15,7 @@ export class RuleViolation extends Error {
 export function watchRuleUsage(kv: Kv): void {
   const apply = kv.apply.bind(kv);
   kv.apply = (index, term, data, results) => {
-    // Before the entry, since it may pause.
+    // Check before the entry is applied, because applying it may pause midway.
     if (index % CHECKED_EVERY === 0) checkRuleUsage(kv);
     apply(index, term, data, results);
   };

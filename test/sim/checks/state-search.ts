@@ -4,7 +4,7 @@ export type Emit<State> = (step: string, next: State) => void;
 
 export interface Search<State> {
   readonly initial: State;
-  /** Equal for equivalent states. */
+  /** Returns the same key for equivalent states. */
   keyOf(state: State): string;
   /** Called once for each state. Emits its successors, and returns what is wrong with it, or null. */
   visit(state: State, emit: Emit<State>): string | null;

@@ -1,10 +1,10 @@
 /**
- * Restarts one, most or all nodes at new addresses or at each other's. The nodes are down at the same time, so that no
- * address is used twice. Clients find a machine by name, and the Redis port doesn't change.
+ * Restarts one, most or all nodes at new addresses, or swaps their addresses. The nodes are down at the same time, so
+ * that no address is used twice. Clients find a machine by name, and the Redis port doesn't change.
  *
- * Recovery is always possible. After the first change, the nodes that stayed, the old addresses or one seed per node
- * are enough. After later changes a node may have missed an earlier one, so each node that moves is given all other
- * addresses.
+ * Recovery is always possible. After the first change, the nodes can find each other through the nodes that didn't
+ * move, the old addresses, or one seed per node. After later changes, a node may have missed an earlier change, so each
+ * node that moves is given the addresses of all other nodes.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
@@ -26,7 +26,7 @@ export class AddressFaults {
     return machines.slice(0, prng.pick([1, Math.max(1, machines.length - 1), machines.length]));
   }
 
-  /** `moving` are down. */
+  /** The machines in `moving` must be down. */
   change(moving: readonly Machine[], prng: Prng): void {
     const { cluster, swarm } = this.world;
     const isExchange = moving.length > 1 && prng.chance(0.4);

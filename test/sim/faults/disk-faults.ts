@@ -80,7 +80,7 @@ export class DiskFaults {
     const restart = (): void => crash(machine, prng.between(50, 500));
     switch (kind) {
       case 'flip_record':
-        // Seen at the next opening, or by a running node that reads the entry for a follower.
+        // Detected when the log is next opened, or when a running node reads the entry for a follower.
         flipRecord(log, prng);
         if (prng.chance(0.6)) restart();
         return;
@@ -95,11 +95,12 @@ export class DiskFaults {
         flipLog(log, prng);
         return;
       case 'lose_log':
-        // Loses some or all batches, starting with one of the first, which hold the node's identity in its first run.
+        // Loses some or all batches, starting with an early batch. In a node's first run, the early batches hold its
+        // identity.
         restart();
         return log.loseBatches(prng.between(1, 6), prng.chance(0.5) ? Infinity : prng.between(1, 20));
       case 'lose_folder':
-        // While the node runs, or while it is down.
+        // The directory is lost either while the node is running or while it is down.
         if (prng.chance(0.5)) restart();
         disk.removeAll();
         return;
@@ -107,7 +108,7 @@ export class DiskFaults {
       case 'misdirected_write': {
         const target = prng.pick(['journal', 'store', 'file'] as const);
         disk.falsifyNext(target, kind === 'lost_write' ? 'lost' : 'misdirected');
-        // The journal's loss matters only until the next drain.
+        // A lost journal write matters only until the next drain.
         return this.later(target === 'journal' ? prng.between(20, 200) : prng.between(50, 1_500), restart);
       }
       default:
@@ -116,7 +117,7 @@ export class DiskFaults {
   }
 }
 
-/** In an entry or a record of the state. Before the first drain, both are in the journal. */
+/** Flips a bit in a log entry or a state record. Before the first drain, both are in the journal. */
 function flipRecord(log: LogDamage, prng: Prng): boolean {
   const isFlipped = prng.chance(0.5)
     ? log.flipEntry(prng)
@@ -124,7 +125,10 @@ function flipRecord(log: LogDamage, prng: Prng): boolean {
   return isFlipped || log.flipJournalBatch(prng);
 }
 
-/** Whole batches are lost: from the journal, or from LevelDB's own log file of the state or a generation. */
+/**
+ * Flips a bit so that whole batches are lost, either from the journal or from the LevelDB log file of the state or a
+ * generation.
+ */
 function flipLog(log: LogDamage, prng: Prng): boolean {
   if (prng.chance(0.5) && log.flipJournalBatch(prng)) return true;
   return (prng.chance(0.5) && log.flipGenerationLog(prng)) || log.flipStateLog(prng);

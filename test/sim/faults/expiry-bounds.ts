@@ -23,16 +23,19 @@ const CLOCKS_IN_SIGHT: ReadonlySet<FaultKind> = new Set([
   'clocks_step',
 ]);
 
-/** The duration of a run's faults. A time that all clocks pushed ahead stalls while there is no leader. */
+/**
+ * The maximum duration of a run's faults. If all clocks pushed a group's time ahead, that time stalls while there is no
+ * leader.
+ */
 const OUTAGES_MS_MAX = 40_000;
 
-/** The furthest that any clock was off by a jump, each way; both 0 or more. */
+/** The largest clock errors that jumps caused, ahead and behind. Neither value is negative. */
 export interface Jumps {
   readonly aheadMs: number;
   readonly behindMs: number;
 }
 
-/** All clocks were off together between these two moments. */
+/** A period in which all clocks were wrong by the same amount. */
 export interface ClockStep {
   readonly fromMs: number;
   readonly untilMs: number;

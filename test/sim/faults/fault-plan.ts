@@ -22,10 +22,10 @@ export const SLOW_KINDS = ['remove_node'] as const;
 /** Steps every wall clock by hours and back, so no majority has the correct time. */
 export const SHARED_CLOCK_KINDS = ['clocks_step'] as const;
 
-/** Drawn last, so that older seeds keep their meaning. */
+/** Drawn last, so that existing seeds still produce the same runs. */
 export const LATE_KINDS = ['change_addresses'] as const;
 
-/** They change which shard owns a key. */
+/** Faults that change which shard owns a key. */
 export const HAND_OVER_KINDS = ['hand_over', 'strike_hand_over'] as const;
 
 export const FAULT_KINDS = [
@@ -72,7 +72,7 @@ export interface PlannedFault {
   readonly prng: Prng;
 }
 
-/** Faults of these kinds at random times until `endMs`. */
+/** Plans faults of the given kinds at random times until `endMs`. */
 export function planFaults(
   prng: Prng,
   kinds: readonly FaultKind[],

@@ -13,7 +13,7 @@ export interface FaultWorld {
   readonly checkers: SafetyCheckers;
   readonly marks: Marks;
   readonly swarm: Swarm;
-  /** The clients, each a process of its own. */
+  /** The clients. Each is a separate simulated process. */
   readonly clients: readonly Owner[];
 }
 

@@ -20,9 +20,9 @@ import type { CrashKind, Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
 import type { SimNetworkOptions } from '../world/network.js';
 
-/** What a `clock_jump` jumps by. */
+/** The possible sizes of a `clock_jump`. */
 const JUMPS_MS = [1_500, 60_000, 3_600_000, 315_360_000_000] as const;
-/** What all clocks step by. */
+/** The possible sizes of a step that affects all clocks. */
 const STEPS_MS = [-86_400_000, -3_600_000, 3_600_000, 86_400_000] as const;
 /** The fraction of a client's streams that break when it is partitioned. */
 const STREAM_BREAKS = 0.3;
@@ -32,7 +32,7 @@ const READY_MS_MAX = 3_000;
 export class Faults {
   partitions = 0;
   clientCuts = 0;
-  /** The furthest that a `clock_jump` put a clock off, each way. */
+  /** The largest clock errors that a `clock_jump` caused, ahead and behind. */
   readonly jumps = { aheadMs: 0, behindMs: 0 };
   /** The periods in which all clocks were off, in simulated milliseconds. */
   readonly clockSteps: ClockStep[] = [];
@@ -86,7 +86,7 @@ export class Faults {
     this.handOvers.afterEvent();
   }
 
-  /** No more faults, and everything is repaired. */
+  /** Stops injecting faults and repairs everything. */
   stop(): void {
     this.stopped = true;
     this.strikes.stop();
@@ -218,7 +218,7 @@ export class Faults {
     if (machine === undefined) return;
     const { cluster, loop } = this.world;
     this.keepDown(machine);
-    // Not `later`: a machine that is still stopping when the schedule ends is started all the same.
+    // Doesn't use `later`, because a machine that is still stopping when the schedule ends must be restarted too.
     cluster.stop(machine, () => loop.schedule(WORLD, 0, () => this.startIfFree(machine)));
     this.later(downMs, () => this.release(machine));
   }
@@ -339,7 +339,8 @@ export class Faults {
   // ---- clocks ---------------------------------------------------------------------------------------------------
 
   private moveClock(prng: Prng): void {
-    // The end of a step would then put this clock off by the whole step, which no bound on expiry allows for.
+    // Skip this during a step. Undoing the step would leave this clock off by the whole step, which exceeds the expiry
+    // bounds.
     if (this.endStep !== null) return;
     prng.pick(this.world.cluster.machines).clock.wallOffsetMs = smallOffset(prng);
   }
@@ -388,7 +389,7 @@ export class Faults {
     return this.world.cluster.machines.filter((m) => m.life !== null);
   }
 
-  /** A machine that is up; none when all are down. */
+  /** Returns one running machine, or an empty list if all are down. */
   private anyUp(prng: Prng): Machine[] {
     const up = this.up();
     return up.length === 0 ? [] : [prng.pick(up)];

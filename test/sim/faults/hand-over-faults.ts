@@ -1,6 +1,6 @@
 /**
- * Hand-overs at random, and faults that are aimed at their steps. Most steps last a few milliseconds, so a fault at a random
- * time would hardly ever hit one.
+ * Starts random hand-overs and injects faults at specific steps. Most steps last a few milliseconds, so a fault at a
+ * random time would hardly ever hit one.
  */
 import { hasSlots, slotCountOf, type Prng } from '../../../src/base/index.js';
 import { openHandOver, placementsOf, type MetaState } from '../../../src/meta/index.js';
@@ -19,7 +19,7 @@ const PLACED = [
   ...[1, 6, 8, 15].map((database) => ({ database, prefix: '' })),
 ];
 const BLOWS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause', 'abort'] as const;
-/** Strikes that wait for their step at the same time. */
+/** The maximum number of strikes that can wait for their steps at the same time. */
 const ARMED_MAX = 3;
 
 /** The faults that `Faults` can inject into machines. Each ends on its own. */
@@ -30,7 +30,7 @@ export interface Blows {
   later(delayMs: number, run: () => void): void;
 }
 
-/** A split, a merge or a move of a boundary that fits the map. */
+/** Picks a random split, merge or boundary move that is valid for the current map. */
 export function drawHandOver(state: MetaState, prng: Prng): AdminRequest {
   const shards = state.shards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
   const shard = prng.pick(shards);
@@ -48,7 +48,7 @@ export function drawHandOver(state: MetaState, prng: Prng): AdminRequest {
 export class HandOverFaults {
   private step: Step | null = null;
   private armed: { readonly step: Step; readonly prng: Prng }[] = [];
-  /** Null until the first hand-over, so that other runs pay nothing. */
+  /** Null until the first hand-over, so that runs without hand-overs have no overhead. */
   private late: LateCommands | null = null;
 
   constructor(
@@ -57,7 +57,7 @@ export class HandOverFaults {
     private readonly blows: Blows,
   ) {}
 
-  /** Asks any node for a hand-over. It is refused while another one runs. */
+  /** Requests a hand-over through a random node. The request is rejected if another hand-over is in progress. */
   begin(prng: Prng): void {
     const { cluster, checkers } = this.world;
     const { state } = checkers.truth;
@@ -73,7 +73,7 @@ export class HandOverFaults {
     cluster.call(prng.pick(up), 'place', request, () => undefined);
   }
 
-  /** Strikes when a hand-over next reaches a random step, and asks for one. */
+  /** Requests a hand-over, and injects a fault the next time that a hand-over reaches a randomly chosen step. */
   strike(prng: Prng): void {
     this.armed = [...this.armed, { step: prng.pick(STEPS), prng }].slice(-ARMED_MAX);
     this.begin(prng);
@@ -97,7 +97,7 @@ export class HandOverFaults {
     this.armed = this.armed.filter((each) => each !== strike);
     this.world.marks.hit(`struck_${step}`);
     const { prng } = strike;
-    // A little later, the step's messages are in flight.
+    // Strike either now or slightly later, when the step's messages are in flight.
     if (prng.chance(0.5)) this.hit(prng);
     else this.blows.later(prng.unit() * 5, () => this.hit(prng));
   }
@@ -109,7 +109,7 @@ export class HandOverFaults {
     if (state === null) return;
     const machines = machinesOf(prng.pick(PARTICIPANTS), cluster, state);
     const plan = openHandOver(state)?.id ?? 0;
-    // The longer ones outlast an election, and the time for which a shard may stay sealed.
+    // The longer faults outlast both an election and the time limit for a sealed shard.
     const durationMs = prng.between(20, prng.chance(0.2) ? 3_000 : 900);
     switch (prng.pick(BLOWS)) {
       case 'crash':

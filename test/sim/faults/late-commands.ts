@@ -1,6 +1,7 @@
 /**
- * Commands of a hand-over that arrive late, or again. The network can delay a deposed coordinator's commands for any time, but
- * hardly ever does so at the moment that matters, so this submits them to the leaders directly. None may have any effect.
+ * Simulates late or duplicate hand-over commands, which must have no effect. The network can delay a deposed
+ * coordinator's commands indefinitely, but rarely does so at the critical moment, so this module submits them directly
+ * to the leaders.
  */
 import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
@@ -46,14 +47,14 @@ export class LateCommands {
       const recent = [...known, Uint8Array.from(command)].slice(-KEPT);
       this.applied.set(group, recent);
       if (!prng.chance(CHANCE)) continue;
-      // The oldest comes last, so that no newer one could repair its damage.
+      // Submit the oldest command last, so that a newer command can't undo any harm that it does.
       for (const late of recent.toReversed())
         this.world.loop.schedule(WORLD, 0, () => submitTo(this.world, group, late));
     }
   }
 }
 
-/** The commands of a shard's log entry. */
+/** Returns the commands in a shard's log entry. */
 export function commandsOf(data: Uint8Array): Uint8Array[] {
   if (data.length === 0) return [];
   const entry = new ByteReader(data);
@@ -62,7 +63,7 @@ export function commandsOf(data: Uint8Array): Uint8Array[] {
   return Array.from({ length: entry.u32() }, () => entry.view(entry.u32()));
 }
 
-/** Gives a command directly to the group's leader, and ignores its result. */
+/** Submits a command directly to the group's leader, and ignores its result. */
 export function submitTo(
   { cluster, loop }: Pick<FaultWorld, 'cluster' | 'loop'>,
   group: GroupId,

@@ -33,7 +33,7 @@ interface PlacedBatch {
   readonly length: number;
 }
 
-/** Each method returns false if there was nothing to damage. */
+/** Each method returns false if there was nothing to corrupt. */
 export class LogDamage {
   private readonly reader = new RecordReader(crc32);
 
@@ -58,7 +58,7 @@ export class LogDamage {
     return this.disk.corruptFile(JOURNAL, prng.below(JOURNAL_HEADER_BYTES));
   }
 
-  /** In a record of the state: one of a group's, one of the node's own, or any. */
+  /** Flips a bit in a state record. `owner` selects a group's record, one of the node's own records, or either. */
   flipStateRecord(prng: Prng, owner: 'group' | 'node' | 'any'): boolean {
     const keys = this.disk
       .storeKeys(STATE)
@@ -66,7 +66,7 @@ export class LogDamage {
     return keys.length > 0 && this.flipValue(STATE, prng.pick(keys));
   }
 
-  /** In the entries of a run that the state names. */
+  /** Flips a bit in an entry of a run that the state refers to. */
   flipEntry(prng: Prng): boolean {
     const runs = this.runs();
     if (runs.length === 0) return false;
@@ -75,7 +75,7 @@ export class LogDamage {
     return keys.length > 0 && this.flipValue(path, prng.pick(keys));
   }
 
-  /** In LevelDB's own log file of the state, which silently drops some drains. */
+  /** Flips a bit in the state's LevelDB log file, which makes LevelDB silently drop some drains. */
   flipStateLog(prng: Prng): boolean {
     const length = this.droppableDrains();
     if (length === 0) return false;
@@ -83,7 +83,7 @@ export class LogDamage {
     return this.disk.flipStoreBit(STATE, from, prng.between(1, length - from));
   }
 
-  /** The same in a generation that is still needed. */
+  /** Flips a bit in the LevelDB log file of a generation that is still needed. */
   flipGenerationLog(prng: Prng): boolean {
     const runs = this.runs().filter(({ path }) => this.disk.storeLogLength(path) > 0);
     return runs.length > 0 && this.disk.flipStoreBit(prng.pick(runs).path);
@@ -105,12 +105,12 @@ export class LogDamage {
     if (drains > 0) this.disk.flipStoreBit(STATE, first, drains);
     const batches = this.batchesAfter(from - 1).filter(({ number }) => number < from + count);
     const [drained, watermark] = [this.drained(), this.watermark()];
-    // Once a batch is missed, the last stretch may be gone as well.
+    // If the node will detect a missing batch anyway, the batches after the watermark can be erased too.
     const isNoticed = watermark > drained && batches.some(({ number }) => number === watermark);
     for (const batch of batches) if (isNoticed || batch.number <= watermark) this.erase(batch);
   }
 
-  /** Makes sure that the next start finds changes missing which may have belonged to any group. */
+  /** Ensures that the next start detects missing changes that could have belonged to any group. */
   loseSomeBatch(prng: Prng): boolean {
     return this.flipJournalBatch(prng) || this.flipDrainMark();
   }
@@ -121,14 +121,17 @@ export class LogDamage {
 
   // ---- what is on the disk ---------------------------------------------------------------------------------------
 
-  /** The batches that only the journal has, without the last stretch. */
+  /** The batches that are only in the journal, except for the last ones, which aren't known to be durable. */
   private undrainedBatches(): PlacedBatch[] {
     const batches = this.batchesAfter(this.drained());
     const lastDurable = Math.max(this.watermark(), batches.at(-1)?.durable ?? 0);
     return batches.filter(({ number }) => number <= lastDurable);
   }
 
-  /** The last drain belongs to the last stretch if it took the place of a journal write. */
+  /**
+   * How many drains can be dropped. The last drain is spared if it replaced a journal write and the watermark doesn't
+   * cover it yet.
+   */
   private droppableDrains(): number {
     const length = this.disk.storeLogLength(STATE);
     return this.drained() <= this.watermark() ? length : Math.max(0, length - 1);

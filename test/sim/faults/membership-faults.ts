@@ -47,7 +47,7 @@ export function drawChange(
     const count = prng.between(1, Math.min(learners.length, voters.length));
     const leaving = prng.chance(0.7) ? 'remove' : 'demote';
     const exchange = { expectedVersion, promote: some(learners, count), [leaving]: some(voters, count) };
-    // The usual change of a member, and the one that joint consensus is for.
+    // Replacing a member is twice as likely, because it is the most common change and the reason for joint consensus.
     changes.push(exchange, exchange, { expectedVersion, remove: some(learners, 1) });
     if (voters.length <= votersMin) changes.push({ expectedVersion, promote: some(learners, 1) });
   }

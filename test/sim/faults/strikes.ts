@@ -16,7 +16,7 @@ import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
 
 const SLOWNESS = 150;
-/** How long a strike waits for its moment. */
+/** How long a strike waits for the event that triggers it. */
 const PATIENCE_MS = 2_500;
 
 export class Strikes {
@@ -92,7 +92,7 @@ export class Strikes {
     });
   }
 
-  /** Everything runs again. */
+  /** Ends the strike and lets all machines run again. */
   private finish(): void {
     this.busy = false;
     this.checkers.onLeader = null;

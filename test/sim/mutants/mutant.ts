@@ -1,20 +1,22 @@
 /**
- * A mutant: the shipped source with one rule broken in one place. It is text, found and replaced, so that what is
- * broken is what ships, not a copy of it; and an edit of the source that takes the place away is noticed at once
- * (`plant` throws, and `test/unit/sim/mutants.test.ts` plants all of them).
+ * A mutant is the production source with one rule broken in one place. It is defined as a text replacement, so that the
+ * bug is planted in the real code rather than in a copy. If a change to the source removes that text, `plant` throws,
+ * and `test/unit/sim/mutants.test.ts` fails because it plants every mutant.
  *
- * Which runs should show it is the mutant's arena:
- *   node   whole nodes under faults (`run.ts`), judged by its checkers and by the history
- *   core   the consensus core alone under a random schedule (`test/support/raft/chaos.ts`): thousands of elections and
- *          crashes in the time of one run of nodes, for what takes a rare order of events
- *   group  one group on real hosts with clients (`test/support/loop/group-chaos.ts`): the pipeline of replies, reads and
- *          expiry, and who wakes whom, with the unlucky order of events brought about all the time
- *   upgrade whole nodes of two builds, from the one's cluster version to the other's (`upgrade-cluster.ts`)
- *   births replicas of one node that come and go, with restarts (`births-arena.ts`)
- *   disk   the log store alone on a lying disk (`disk-arena.ts`)
- *   witness whole nodes in directed scenarios, in which a read is forwarded to a deposed leader (`witness-arena.ts`)
- *   transaction whole nodes in directed scenarios, with a fault at one step of a transaction across shards (`transactions/scenarios.ts`)
- *   backup whole nodes under faults, whose backups are restored (`transactions/backup-run.ts`)
+ * A mutant's arena is the kind of run that should catch it:
+ *
+ * - `node`: Complete nodes under faults (`run.ts`), verified by the run's checkers and the history check.
+ * - `core`: Only the consensus core, under a random schedule (`test/support/raft/chaos.ts`). It runs thousands of
+ *   elections and crashes in the time of one `node` run, so it suits bugs that need a rare order of events.
+ * - `group`: One group on real hosts, with clients (`test/support/loop/group-chaos.ts`). It covers reply pipelining,
+ *   reads, expiry and waking quiesced replicas, and constantly forces unfavorable orders of events.
+ * - `upgrade`: Complete nodes of two builds that upgrade to the newer cluster version (`upgrade-cluster.ts`).
+ * - `births`: One node whose replicas are created and removed, with restarts (`births-arena.ts`).
+ * - `disk`: Only the log store, on a disk that silently loses or corrupts data (`disk-arena.ts`).
+ * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
+ * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
+ *   (`transactions/scenarios.ts`).
+ * - `backup`: Complete nodes under faults, whose backups are then restored (`transactions/backup-run.ts`).
  */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
@@ -40,16 +42,16 @@ export type ArenaOptions =
   | { readonly kind: 'disk' };
 
 export interface Edit {
-  /** Below the repository's root. */
+  /** The path, relative to the repository root. */
   readonly file: string;
-  /** Exact text; occurs once in the file. */
+  /** The exact text to replace. It must occur exactly once in the file. */
   readonly find: string;
   readonly replace: string;
 }
 
 export interface Mutant extends Edit {
   readonly name: string;
-  /** The rule that it breaks. */
+  /** The rule that the mutant breaks. */
   readonly rule: string;
   readonly arena: ArenaOptions;
   /**

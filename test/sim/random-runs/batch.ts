@@ -8,7 +8,7 @@ import { MARKS, REQUIRED_MARKS, type Mark } from '../checks/marks.js';
 import { STEPS_MIN, type RunReport } from './run.js';
 
 export const WHOLE_BATCH_RUNS = 40;
-/** What one core should simulate in a second. */
+/** The number of operations that one core should simulate per second. */
 export const OPERATIONS_TARGET = 2_000;
 export const FAULTS_TARGET = 20;
 export const MARKS_AFTER_MS = 5 * 60_000;
@@ -149,7 +149,7 @@ function addTo<K>(counts: Map<K, number>, key: K, by: number): void {
   counts.set(key, (counts.get(key) ?? 0) + by);
 }
 
-/** One line of facts, then the trace hash. */
+/** Formats a one-line summary of the run, followed by the trace hash. */
 export function describeRun(report: RunReport, wallMs: number): string {
   const facts = [
     `seed ${report.seed}`,

@@ -1,4 +1,7 @@
-/** Most keys are on disk while nodes crash, get snapshots and leaders move. Every history must still be linearizable. */
+/**
+ * Most keys are on disk while nodes crash and receive snapshots, and leaders change. Every history must still be
+ * linearizable.
+ */
 import { expect, test } from 'vitest';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';

@@ -14,7 +14,7 @@ test.each([
   { hasPauses: true, hasTier: true, marks: ['demoted', 'cold_read'] },
 ])('E187 replicas agree with the model (pauses: $hasPauses, cold tier: $hasTier)', ({ marks, ...swarm }) => {
   const missing = new Set(['collection_checked', 'snapshot_installed', ...marks]);
-  // Which seed reaches a situation changes with the code, so seeds are played until all were reached.
+  // Code changes affect which seed reaches which situation, so run seeds until every situation has been reached.
   for (let seed = 1; seed <= seedsToPlay(1, 40) || (seed <= SEEDS_MAX && missing.size > 0); seed++) {
     const report = runSimulation({
       seed,

@@ -1,5 +1,5 @@
 /**
- * Shards split, merge, move their boundaries and get placements at random, under all checks of a run. Faults are aimed at each
+ * Random splits, merges, boundary moves and placements, with all of the standard checks. Faults are injected at each
  * step (faults/hand-over-faults.ts).
  */
 import { expect, test } from 'vitest';
@@ -17,9 +17,9 @@ test('E220 random hand-overs under faults lose nothing, and leave nothing behind
   const seeds = seedsToPlay(2, 200);
   const missing = new Set<Mark>(['database_flushed', 'collection_scan_continued']);
   for (const step of STEPS) missing.add(seeds > SEEDS_MAX ? `struck_${step}` : `hand_over_${step}`);
-  // Aborts are rare; hand-overs/crashes.test.ts has them in every run.
+  // Aborts are rare here. hand-overs/crashes.test.ts covers them in every run.
   missing.delete('hand_over_aborting');
-  // Which seed reaches a step changes with the code, so seeds are played until all were reached.
+  // Code changes affect which seed reaches which step, so run seeds until every step has been reached.
   for (let seed = 1; seed <= seeds || (seed <= SEEDS_MAX && missing.size > 0); seed++) {
     const [name, options] = runs[seed % runs.length] ?? [];
     const report = runSimulation({ seed, steps: 600, createNode: nodeUnderTest(null), ...options });

@@ -10,7 +10,7 @@ test.each([
   { hasTier: true, marks: ['demoted', 'cold_read'] },
 ])('replicas agree, and failed requests leave nothing behind (cold tier: $hasTier)', ({ hasTier, marks }) => {
   const missing = new Set(['work_budget_exceeded', 'memory_budget_exceeded', ...marks]);
-  // Which seed reaches a situation changes with the code, so seeds are played until all were reached.
+  // Code changes affect which seed reaches which situation, so run seeds until every situation has been reached.
   for (let seed = 1; seed <= SEEDS_MAX && missing.size > 0; seed++) {
     const report = runSimulation({
       seed,

@@ -1,4 +1,4 @@
-/** Rules by key prefix change, refuse and evict while nodes crash and leaders move (clients/rule-client.ts). */
+/** Prefix rules change, reject writes and evict keys while nodes crash and leaders change (clients/rule-client.ts). */
 import { expect, test } from 'vitest';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';

@@ -47,7 +47,7 @@ export interface RunOptions {
   /** Operations to acknowledge before the faults end. Fewer than `STEPS_MIN` give too little coverage. */
   readonly steps: number;
   readonly createNode: CreateSimNode;
-  /** Only these kinds of fault; null draws a selection. */
+  /** Restricts the run to these fault kinds. Null selects them at random. */
   readonly faults?: readonly FaultKind[] | null;
   /** Runs only the planned faults with these numbers. Null runs all. */
   readonly onlyFaults?: ReadonlySet<number> | null;
@@ -69,7 +69,7 @@ export interface RunReport {
   readonly failure: string | null;
   /** The name of the error that failed the run, or '' if it passed. */
   readonly checker: string;
-  /** The faults that were played, in order. */
+  /** The faults that were injected, in order. */
   readonly faults: readonly PlannedFault[];
   /** Rare paths taken (marks.ts). */
   readonly marks: ReadonlyMap<Mark, number>;
@@ -90,12 +90,12 @@ export interface RunReport {
   /** Completed SCAN iterations, and how many of them spanned an election. */
   readonly walks: number;
   readonly walksAcrossElections: number;
-  /** Transactions that were acknowledged, and those that a watched key aborted. */
+  /** The number of acknowledged transactions, and the number that were aborted because a watched key changed. */
   readonly transactions: number;
   readonly transactionsAborted: number;
   readonly clientCuts: number;
   readonly sdk: SdkCounters;
-  /** Events that readers of change feeds got, and how often they went to another replica. */
+  /** The number of events that change feed readers received, and how often the readers switched replicas. */
   readonly feedEvents: number;
   readonly feedMoves: number;
   readonly events: number;
@@ -112,7 +112,7 @@ const FAULTS_MS_MIN = 5_000;
 /** Caps that duration, because fast clients on a fast network add no coverage after this many operations. */
 const OPERATIONS_MAX = 6_000;
 const RECOVERY_MS_MAX = 30_000;
-/** A long run with many stale reads of one key needs a few million. */
+/** Checking the history of a long run with many stale reads of one key takes a few million search steps. */
 const SEARCH_STEPS_MAX = 10_000_000;
 /** A move waits 30 s for a node that is down before it proceeds without it. */
 const PLANS_MS_MAX = 90_000;
@@ -349,7 +349,7 @@ class Run {
       this.set('shards.retireAfterMs', RETIRE_AFTER);
     }
     if (!this.swarm.hasTier) return;
-    // Where the nodes have a memory limit, that one sends keys to disk.
+    // If the nodes have a memory limit, that limit already moves keys to disk.
     const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
     this.until(BIRTH_MS_MAX, startTier(this.cluster, rule));
   }
@@ -437,7 +437,7 @@ class Run {
     throw error;
   }
 
-  /** What clients did, and what was evicted meanwhile. */
+  /** The clients' operations, and the evictions that happened during the run. */
   get operations(): RecordedOperation[] {
     return [...this.history.operations, ...this.evictions.operations];
   }

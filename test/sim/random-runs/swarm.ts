@@ -20,19 +20,19 @@ export interface Swarm {
   readonly shards: number;
   readonly replicas: number;
   readonly clients: ClientCounts;
-  /** How many more clients send transactions. */
+  /** The number of additional clients that send transactions. */
   readonly transactionClients: number;
-  /** Whether one more client changes rules by key prefix, and writes to their keys. */
+  /** Whether an additional client changes prefix rules and writes to the keys that they cover. */
   readonly hasRules: boolean;
-  /** Whether a rule for all keys lets them go to disk, and leaves memory for few of them. */
+  /** Whether a rule allows all keys to move to disk, and leaves enough memory for only a few. */
   readonly hasTier: boolean;
   /** Whether requests pause, at different points on each node, and have small budgets (pausing-node.ts). */
   readonly hasPauses: boolean;
-  /** Whether more clients send hostile scripts and transactions. Implies `hasPauses`. */
+  /** Whether additional clients send hostile scripts and transactions. Implies `hasPauses`. */
   readonly hasHostileClients: boolean;
-  /** Whether more clients work on lists, hashes, sets, sorted sets and streams. */
+  /** Whether additional clients use lists, hashes, sets, sorted sets and streams. */
   readonly hasCollections: boolean;
-  /** Whether more clients send transactions across shards. */
+  /** Whether additional clients send cross-shard transactions. */
   readonly hasCrossShardClients: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
@@ -43,19 +43,22 @@ export interface Swarm {
   readonly inflightBytesMax: number;
   /** A node's memory limits for tables, or null for no limit. */
   readonly memory: MemoryLimits | null;
-  /** The setting for hand-overs. At a low speed a copy takes many batches, and large collections are sent in pieces. */
+  /**
+   * The value of `shards.copyBytesPerSecondMax`. At a low speed, a hand-over's copy takes many batches, and large
+   * collections are sent in pieces.
+   */
   readonly copySpeed: string;
   readonly kinds: readonly FaultKind[];
   readonly faultsPerSecond: number;
   /** The one machine whose disk may lose or corrupt synced data, or null if there is none. */
   readonly weakMachine: number | null;
-  /** False: clients' writes go without fsync, and only the weak machine may lose power. */
+  /** If false, client writes aren't fsynced, and only the weak machine may lose power. */
   readonly sync: boolean;
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
 }
 
-/** 0: no limit. */
+/** A value of 0 means no limit. */
 export interface MemoryLimits {
   readonly bytesMax: number;
   readonly itemsMax: number;
@@ -90,11 +93,11 @@ const HOSTILE_ON = 0.4;
 const COLLECTIONS_ON = 0.3;
 const CROSS_SHARD_ON = 0.3;
 const UNSYNCED = 0.1;
-/** Such runs have weaker checks for early expiry. */
+/** Runs in which all clocks step have weaker checks for early expiry. */
 const CLOCKS_STEP_ON = 0.2;
 const LATE_ON = 0.3;
 const HAND_OVERS_ON = 0.3;
-/** In runs with hand-overs, about one in this many faults requests one. */
+/** In runs with hand-overs, about one in this many faults requests a hand-over. */
 const FAULTS_PER_HAND_OVER = 3;
 
 /** `only` restricts the fault kinds, and `fixed` overrides random choices. */
@@ -132,14 +135,14 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     weakMachine: mayBeWeak ? weakMachine : null,
     isWeakLeftOut: mayBeWeak && prng.chance(LEFT_OUT) && !mayVoteTwice(kinds),
   };
-  // Drawn last, so that older seeds keep their meaning.
+  // Drawn last, so that existing seeds still produce the same runs.
   const memory = prng.chance(BUDGET_ON) ? drawMemory(prng, fixed.shards ?? drawnFirst.shards) : null;
-  // A node that is left out at the end may be the one that another's removal needs.
+  // Removing a node may require the weak node, so skip removals if the weak node isn't repaired at the end.
   if (only === null && nodes > replicas && !drawnFirst.isWeakLeftOut && prng.chance(KIND_ON))
     kinds.push(...SLOW_KINDS);
   if (only === null && prng.chance(CLOCKS_STEP_ON)) kinds.push(...SHARED_CLOCK_KINDS);
   if (only === null && prng.chance(LATE_ON)) kinds.push(...LATE_KINDS);
-  // Only one machine loses power in that case, and a group can tolerate losing its replica.
+  // Without fsync, only one machine loses power, and a group of three or more can tolerate losing that replica.
   const sync = fixed.sync ?? !(replicas >= 3 && prng.chance(UNSYNCED));
   const swarm = {
     ...drawnFirst,

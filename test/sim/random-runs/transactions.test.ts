@@ -1,4 +1,6 @@
-/** Transactions across shards under random faults and hand-overs, with all checks of a run (transactions/runs.ts). */
+/**
+ * Cross-shard transactions under random faults and hand-overs, with all of the standard checks (transactions/runs.ts).
+ */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { TRANSACTION_RUNS } from '../transactions/runs.js';

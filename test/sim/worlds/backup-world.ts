@@ -1,4 +1,7 @@
-/** A simulated cluster whose command line keeps backups in memory. A test can break the target, and kill the command at any step. */
+/**
+ * A simulated cluster whose CLI stores backups in memory. A test can make the backup target fail, or kill the command
+ * at any step.
+ */
 import { createSha1, crc32, openColdStore } from '../../../src/adapters/disk/backup/index.js';
 import { Prng } from '../../../src/base/index.js';
 import type { ArchivedCutSummary } from '../../../src/operations/backup.js';
@@ -24,11 +27,14 @@ export class BackupWorld extends DoctorWorld {
       loadBackupAdapters: () => Promise.resolve(adapters),
       entropy: new SeededEntropy(new Prng(seed).stream('commands')),
     };
-    // The meta group applies its first state.
+    // Give the meta group time to apply its initial state.
     this.run(1_000);
   }
 
-  /** Runs `backup archive` with a cut each second. After each cut the next step runs, and after the last one the command is stopped. */
+  /**
+   * Runs `backup archive` with one cut per second. The next step runs after each cut, and the command is stopped after
+   * the last step.
+   */
   async archive(
     flags: string,
     steps: readonly (() => unknown)[],
@@ -59,7 +65,7 @@ export class BackupWorld extends DoctorWorld {
       if (error !== KILLED) throw error;
     });
     const isKilled = left < 0;
-    // Calls that were sent still arrive.
+    // Calls that are already in flight still arrive.
     this.run(100);
     await new Promise((resolve) => void setImmediate(resolve));
     this.beforeCall = this.store.onStep = () => undefined;

@@ -1,6 +1,7 @@
 /**
- * Real nodes and whole SDK clients, promises included, in simulated time. A test is an async function; `play` lets time pass
- * until it has ended. Between two steps of time all promises that can be settled are, so a run depends on its seed alone.
+ * Runs real nodes and complete SDK clients, including their promises, in simulated time. A test is an async function,
+ * and `play` advances time until it finishes. All promises that can settle do so before time advances again, so a run
+ * depends only on its seed.
  */
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { encodeUtf8, Prng, slotOfKey } from '../../../src/base/index.js';
@@ -30,14 +31,14 @@ export class CacheWorld extends PlainWorld {
   constructor({ shards = 4, seed = 1, ...options }: Options = {}) {
     super(shards, seed, { feed: USUAL_FEED, ...options });
     this.prng = new Prng(seed).stream('clients');
-    // Until the coordinator takes settings.
+    // Wait until the coordinator accepts settings.
     this.until('founded', 10_000, () =>
       this.checkers.truth.state?.shards.length === shards && this.look() !== null ? null : 'not yet',
     );
     this.run(500);
   }
 
-  /** Each client stands for a process of its own. */
+  /** Each client is a separate simulated process. */
   async connect(
     options: Partial<ConnectOptions> = {},
     ports: Partial<ClientPorts> = {},
@@ -60,7 +61,7 @@ export class CacheWorld extends PlainWorld {
     return client;
   }
 
-  /** For `network.hideClient`, `loop.pause` and `loop.kill`. */
+  /** Returns the client's simulated process, for use with `network.hideClient`, `loop.pause` and `loop.kill`. */
   ownerOf(client: CacheClient): Owner {
     return this.owners.get(client) as Owner;
   }
@@ -69,7 +70,7 @@ export class CacheWorld extends PlainWorld {
     return new Promise((resolve) => this.loop.schedule(WORLD, ms, resolve));
   }
 
-  /** The simulated milliseconds that `work` takes, however it ends. */
+  /** Returns how many simulated milliseconds `work` takes to resolve or reject. */
   async timeOf(work: Promise<unknown>): Promise<number> {
     const beganMs = this.loop.now();
     await work.catch(() => undefined);
@@ -82,7 +83,7 @@ export class CacheWorld extends PlainWorld {
     return shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)?.id ?? 0;
   }
 
-  /** Kills all machines but the first `count`, and returns them. */
+  /** Kills all machines except the first `count`, and returns the killed machines. */
   killAllBut(count: number): Machine[] {
     const killed = this.cluster.machines.slice(count);
     for (const machine of killed) this.cluster.crash(machine, 'kill');
@@ -98,7 +99,7 @@ export class CacheWorld extends PlainWorld {
       if (this.loop.now() > endMs)
         throw new Error(`the scenario did not end within ${PLAY_MS_MAX} simulated ms`);
       await new Promise((resolve) => process.nextTick(resolve));
-      // Time in which nothing happens passes at once.
+      // Skip ahead to the next event.
       if (!isOver && this.loop.step(endMs + 1)) this.run(0.25);
     }
     if (this.cluster.failure !== null) throw new Error(`a node has failed: ${String(this.cluster.failure)}`);
@@ -106,7 +107,7 @@ export class CacheWorld extends PlainWorld {
   }
 }
 
-/** Plays a scenario in a new cluster, with one client. */
+/** Runs a scenario in a new cluster with one client. */
 export function playing(
   scenario: (cache: CacheClient, world: CacheWorld) => Promise<void>,
   options?: Options,

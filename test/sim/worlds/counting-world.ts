@@ -9,7 +9,7 @@ export type Figures = Readonly<Record<string, number>>;
 export class CountingWorld extends PlainWorld {
   bytesIn = 0;
   bytesOut = 0;
-  /** Commands for shards that the asked node does not lead. */
+  /** The number of commands for shards that the receiving node doesn't lead. */
   forwarded = 0;
   private answers = 0;
   private readonly replies = new RespReplies();
@@ -22,7 +22,7 @@ export class CountingWorld extends PlainWorld {
     onClose: () => undefined,
   });
 
-  /** Sends a command to the first node, and waits for the answer. */
+  /** Sends a command to the first node, and waits for the reply. */
   call(...words: string[]): void {
     const wanted = this.answers + 1;
     const bytes = encodeRequest(words);

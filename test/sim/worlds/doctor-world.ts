@@ -22,14 +22,14 @@ const REST_MS = 5_000;
 export class DoctorWorld extends PlainWorld {
   /** Addresses that can't be reached from the administrator's machine. */
   readonly hidden = new Set<string>();
-  /** Findings that hold for every simulated cluster, which has neither users nor TLS. */
+  /** Findings that are expected in every simulated cluster, because it has neither users nor TLS. */
   readonly accepted = new Set<FindingKind>(['users_none', 'tls_off']);
-  /** What `quorate recover-meta` does to a directory. */
+  /** Implements the changes that `quorate recover-meta` makes to a data directory. */
   recoverMeta: CliDeps['recoverMeta'] = () => Promise.reject(new Error('no test of this asks for it'));
   /** Overrides for the CLI's dependencies. */
   deps: Partial<CliDeps> = {};
   tty: Partial<CliDeps['tty']> = {};
-  /** Called before each call of the command line. It may throw. */
+  /** Called before each control call that the CLI makes. It may throw. */
   beforeCall: (method: ControlMethod, address: string, request: object) => void = () => undefined;
   /** How many results the CLI is waiting for, and how many have arrived. */
   private waiting = 0;
@@ -63,7 +63,7 @@ export class DoctorWorld extends PlainWorld {
     this.until('ready again', 30_000, () => readinessOf(this.cluster.status(machine)));
   }
 
-  /** Simulated time passes only while the command waits for an answer, or for time. */
+  /** Runs a command line. Simulated time passes only while the command waits for a response or sleeps. */
   async type(command: string): Promise<RanCommand> {
     const [, ...words] = command.split(' ').map((word) => word.replace(/^'(.*)'$/, '$1'));
     const endMs = this.loop.now() + COMMAND_MS_MAX;
@@ -92,13 +92,13 @@ export class DoctorWorld extends PlainWorld {
     return ran;
   }
 
-  /** Types `quorate WORDS`, for the nodes that are up. */
+  /** Runs `quorate WORDS` against the running nodes. */
   quorate(words: string): Promise<RanCommand> {
     const up = this.cluster.machines.filter(({ life }) => life !== null).map(({ settings }) => settings.grpc);
     return this.type(`quorate ${words} --endpoint ${up.join(',')}`);
   }
 
-  /** The JSON of a command that has to succeed. */
+  /** Runs a command that must succeed, and returns its JSON output. */
   async json<T = Record<string, unknown>>(words: string): Promise<T> {
     const { code, out, err } = await this.quorate(`${words} --json`);
     if (code !== 0) throw new Error(`${words} ended with ${code}: ${out}${err}`);
@@ -113,7 +113,7 @@ export class DoctorWorld extends PlainWorld {
     return findings?.filter(({ kind }) => !this.accepted.has(kind)) ?? null;
   }
 
-  /** Every command that the doctor gives now. */
+  /** Returns all commands that the doctor currently suggests. */
   async commands(): Promise<string> {
     return ((await this.examine()) ?? []).flatMap(({ commands }) => commands).join('\n');
   }
@@ -195,7 +195,7 @@ function readinessOf(status: NodeStatus | null): string | null {
   return status?.ready === true ? null : (status?.missing.join() ?? 'it is down');
 }
 
-/** Counters, gauges and buckets in Prometheus' form. */
+/** Formats counters, gauges and histogram buckets in the Prometheus text format. */
 function pageOf(metrics: MetricsRegistry): string {
   const lines: string[] = [];
   const add = (name: string, labels: Readonly<Record<string, string>>, value: number): void => {

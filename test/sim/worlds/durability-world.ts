@@ -1,6 +1,7 @@
 /**
- * Three nodes under write load, for the durability campaigns (docs/internals/testing.md). A round cuts the power or flips a bit, waits until
- * the cluster has healed, and reads every key. Any lost write, wrong answer or broken safety rule throws.
+ * Three nodes under write load, for the durability campaigns (docs/internals/testing.md). Each round cuts the power or
+ * flips a bit, waits until the cluster has recovered, and reads every key. It throws on a lost write, an incorrect
+ * reply or a safety violation.
  */
 import assert from 'node:assert/strict';
 
@@ -30,12 +31,12 @@ const DISK_WORK = {
 export type DiskWork = keyof typeof DISK_WORK;
 export const DISK_WORKS = Object.keys(DISK_WORK) as DiskWork[];
 
-/** How to flip a bit in each place; false if there is nothing yet. */
+/** Functions that flip a bit in each location. They return false if there is nothing to corrupt yet. */
 const FLIPS = {
   journal: (log, prng) => (prng.chance(0.05) ? log.flipJournalHeader(prng) : log.flipJournalBatch(prng)),
   state: (log, prng) => (prng.chance(0.25) ? log.flipStateLog(prng) : log.flipStateRecord(prng, 'any')),
   generation: (log, prng) => (prng.chance(0.25) ? log.flipGenerationLog(prng) : log.flipEntry(prng)),
-  // One intact slot is enough, so every other time both are hit.
+  // One intact slot is enough to recover, so both slots are corrupted half of the time.
   watermark: (log, prng) =>
     prng.pick([[0], [1], [0, 1], [0, 1]]).every((slot) => log.flipWatermark(prng, slot)),
   checkpoint: (_, prng, { disk }) => {
@@ -46,7 +47,10 @@ const FLIPS = {
 export type Place = keyof typeof FLIPS;
 export const PLACES = Object.keys(FLIPS) as Place[];
 
-/** `harmless`: the node noticed nothing, and needed nothing that was damaged. `refused`: it didn't start, and was replaced. */
+/**
+ * `harmless` means that the node detected nothing and didn't need the corrupt data. `refused` means that the node
+ * refused to start and was replaced.
+ */
 export type FlipOutcome = 'detected' | 'refused' | 'harmless';
 const SIGNS_OF_DAMAGE: readonly Mark[] = [
   'suspect_found',
@@ -78,8 +82,8 @@ export class DurabilityWorld extends PlainWorld {
   }
 
   /**
-   * Cuts the power of all nodes while some disk does this work, and with `isRepeated` again while one drains its recovered journal.
-   * Returns all that was in flight at the first cut.
+   * Cuts power to all nodes while a disk is doing the work given by `during`. With `isRepeated`, cuts it again while a
+   * node drains its recovered journal. Returns all disk work that was in flight at the first power cut.
    */
   cutPower(during: DiskWork, isRepeated: boolean): DiskWork[] {
     const before = this.replicasOf(this.machines);
@@ -99,7 +103,10 @@ export class DurabilityWorld extends PlainWorld {
     return hit;
   }
 
-  /** Ends one node under load, or cuts the power of all, and flips a bit on that node. Null if there was nothing to flip. */
+  /**
+   * Stops one node under load, or cuts power to all nodes, and then flips a bit on that node's disk. Returns null if
+   * there was nothing to flip.
+   */
   flipBit(place: Place): FlipOutcome | null {
     const { cluster, prng } = this;
     const victim = prng.pick(this.machines);
@@ -159,7 +166,7 @@ export class DurabilityWorld extends PlainWorld {
     for (const machine of this.machines) this.cluster.start(machine);
   }
 
-  /** Clients write while the cluster heals, so they would get any wrong answer of a damaged replica. */
+  /** Clients keep writing while the cluster recovers, so they would see any incorrect reply from a corrupt replica. */
   private heal(): void {
     const { cluster } = this;
     this.run(20);
@@ -184,7 +191,10 @@ export class DurabilityWorld extends PlainWorld {
     });
   }
 
-  /** As an operator would: an empty disk at the same addresses, and the old node is removed. */
+  /**
+   * Replaces a node as an operator would, by starting a node with an empty disk at the same addresses and removing the
+   * old node.
+   */
   private replace(gone: Machine): void {
     const { cluster } = this;
     const added = cluster.add(gone);

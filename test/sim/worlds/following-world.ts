@@ -1,4 +1,4 @@
-/** Two simulated clusters that share one clock, and the real CLI, which makes one follow the other. */
+/** Two simulated clusters that share a clock. The real CLI makes the target cluster follow the source cluster. */
 import type { CliDeps } from '../../../src/cli/index.js';
 import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
 import type { ControlClient } from '../../../src/ports/index.js';
@@ -11,7 +11,7 @@ const PLAY_MS_MAX = 600_000;
 
 export interface SimulatedCommand {
   readonly ended: Promise<RanCommand>;
-  /** Its standard error so far. */
+  /** What the command has written to standard error so far. */
   readonly notes: string[];
   /** Stops the command like `kill -9`. Requests that it already sent stay in flight. */
   kill(): void;
@@ -20,10 +20,10 @@ export interface SimulatedCommand {
 export class FollowingWorld {
   readonly source: CacheWorld;
   readonly target: CacheWorld;
-  /** Commands whose modules are being loaded. That takes real time, in which no simulated time may pass. */
+  /** Commands whose modules are being loaded. Loading takes real time, during which simulated time must not advance. */
   private readonly loading = new Set<object>();
 
-  /** The two have different numbers of shards. The source's feed keeps 200 changes of each. */
+  /** The clusters have different numbers of shards. The source's change feed keeps 200 changes per shard. */
   constructor(seed: number) {
     this.source = new CacheWorld({ shards: 3, seed, feed: { bytesMax: 1024 * 1024, eventsMax: 200 } });
     this.target = new CacheWorld({ shards: 2, seed: seed + 1000 });

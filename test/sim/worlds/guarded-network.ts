@@ -1,6 +1,6 @@
 /**
- * Gives simulated nodes the real keyring, as on a network beyond loopback and without TLS. A control call at a port for nodes and
- * a Raft frame get through only if the real handshake between the two keyrings succeeds.
+ * Gives simulated nodes the real keyring, as on a non-loopback network without TLS. Control calls to a peer port and
+ * Raft frames are delivered only if the real handshake between the two keyrings succeeds.
  */
 import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
 import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
@@ -14,17 +14,17 @@ import { nodeUnderTest } from './node-under-test.js';
 import { joinBytes } from '../../support/pieces.js';
 
 const CALL_MS = 2000;
-/** How long the outcome of a link's handshake is used. */
+/** How long the outcome of a link's handshake is cached. */
 const LINK_MS = 500;
 
 export class GuardedNetwork {
-  /** The keyring of the latest life, by address for nodes. */
+  /** The keyring of each node's most recent process, by peer address. */
   readonly keyrings = new Map<string, SimKeyring>();
-  /** Tokens that differ from the usual one, by address for nodes. */
+  /** Tokens that differ from `usualToken`, by peer address. */
   readonly tokens = new Map<string, JoinToken | null>();
-  /** Every key that a node ever took for agreed, by cluster. */
+  /** Every key that any node has ever considered agreed, by cluster. */
   readonly agreed = new Map<string, Set<string>>();
-  /** The last stage of each node. */
+  /** Each node's most recent stage. */
   readonly stages = new Map<string, string>();
   /** Calls that nodes made without a proof. */
   readonly unprovenCalls = new Set<string>();
@@ -41,7 +41,7 @@ export class GuardedNetwork {
     return this.tokens.has(address) ? (this.tokens.get(address) ?? null) : this.usualToken;
   }
 
-  /** Null once all nodes have an agreed secret. */
+  /** Describes the nodes' stages, or returns null once all nodes have an agreed secret. */
   readonly disagreement = (): string | null =>
     [...this.stages.values()].every((stage) => stage === 'agreed') ? null : [...this.stages].join(' ');
 }

@@ -8,7 +8,7 @@ import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from './doctor-world.js';
 
 export const WAIT_MS = 60_000;
-/** Of two shards, keys with the tag `{b}` are in the first, and those with `{a}` in the second. */
+/** With two shards, keys with the tag `{b}` are in the first shard, and keys with `{a}` are in the second. */
 export const SHARD = 1;
 export const POISON = '{b}poison';
 export const INTERNAL = /internal error.*hit a bug/;
@@ -39,7 +39,7 @@ export function untilHalted(
   return { index, position };
 }
 
-/** Until these machines are the shard's voters, and have the same state. */
+/** Waits until these machines are the shard's voters and have the same state. */
 export function untilHealthy(world: DoctorWorld, machines: readonly Machine[] = world.three): void {
   world.until('healthy', WAIT_MS, () => {
     const replicas = machines.map((machine) => replicaOn(world, machine));
@@ -82,7 +82,7 @@ export function skip(
   };
 }
 
-/** One entry with the failing request between two others. The request has changed a key by the time it throws. */
+/** Sends one entry in which the failing request is between two other requests. It changes a key before it throws. */
 export function sendPoisonedEntry(world: DoctorWorld): string[] {
   return world.ask(['INCR', '{b}before'], ['MSET', '{b}half', '1', POISON, '1'], ['INCR', '{b}after']);
 }

@@ -1,4 +1,4 @@
-/** A simulated cluster whose nodes run the jobs of the HTTP API, and a client that uploads, downloads, stalls and leaves. */
+/** A simulated cluster whose nodes run HTTP API jobs, and a client that can upload, download, stall and disconnect. */
 import { vi } from 'vitest';
 
 import * as backupAdapters from '../../../src/adapters/disk/backup/index.js';
@@ -21,7 +21,7 @@ export class HttpCall {
   outcome: 'open' | 'whole' | 'cut off' = 'open';
   readonly received = new ByteWriter();
   sentBytes = 0;
-  /** The client reads no more once it has so many bytes. */
+  /** The client stops reading after this many bytes. */
   readBytesMax = Infinity;
   readonly caller = new FakeCaller('127.0.0.1:1');
   onAbandoned = (): void => undefined;
@@ -101,11 +101,14 @@ export class HttpWorld extends DoctorWorld {
     readonly nodesOutside = new Outside(),
   ) {
     super(shards, seed, { ...options, nodes, createNode: nodesOutside.createNode });
-    // The meta group applies its first state.
+    // Give the meta group time to apply its initial state.
     this.run(1_000);
   }
 
-  /** Begins a request such as `PUT restore?dryRun=true`. A path that doesn't start with a slash is behind /v1/admin/. */
+  /**
+   * Starts a request such as `PUT restore?dryRun=true`. A path that doesn't start with a slash is relative to
+   * /v1/admin/.
+   */
   begin(
     line: string,
     body: Uint8Array | object = {},
@@ -157,7 +160,7 @@ export class HttpWorld extends DoctorWorld {
     return call;
   }
 
-  /** Promises get their turn after each event. */
+  /** Lets pending promises settle after each event. */
   async runUntil(isDone: () => boolean): Promise<void> {
     const endMs = this.loop.now() + REQUEST_MS_MAX;
     while (!isDone()) {

@@ -1,4 +1,4 @@
-/** A cluster with `--storage memory`: each start of a node finds an empty disk, and nobody calls `init`. */
+/** A cluster with `--storage memory`. A node always starts with an empty disk, and `init` is never called. */
 import { Prng } from '../../../src/base/index.js';
 import type { ReplicaObserver } from '../../../src/ports/index.js';
 import { SafetyCheckers } from '../checks/checkers.js';
@@ -11,9 +11,9 @@ import { nodeUnderTest } from './node-under-test.js';
 const BACK_MS_MAX = 60_000;
 
 export class MemoryWorld extends DoctorWorld {
-  /** How often a node found its cluster lost. */
+  /** How many times a node detected that its cluster was lost. */
   losses = 0;
-  /** Each cluster has its own history, and so its own checkers. */
+  /** Each cluster has its own history, so it needs its own checkers. */
   private readonly checkersOf = new Map<string, SafetyCheckers>();
 
   static start(shards: number, seed: number, nodes = 3, replicas = 3): MemoryWorld {
@@ -39,7 +39,7 @@ export class MemoryWorld extends DoctorWorld {
     return made;
   }
 
-  /** Kills the machine's node, and starts an empty one. */
+  /** Kills the machine's node, and starts a new node with no data. */
   renew(machine: Machine): void {
     this.cluster.crash(machine, 'kill');
     machine.disk = new SimDisk(this.loop, new Prng(machine.lives), { name: machine.name });
@@ -47,7 +47,7 @@ export class MemoryWorld extends DoctorWorld {
     this.cluster.start(machine);
   }
 
-  /** Until all nodes serve, and the cluster has no other members. Returns its id. */
+  /** Waits until all nodes are serving and the cluster has no other members. Returns the cluster's id. */
   untilWhole(): string {
     let clusterId = '';
     this.until('whole', BACK_MS_MAX, () => {

@@ -1,4 +1,4 @@
-/** The real node, as the server builds it, or with one rule of its consensus core or of its state machine broken on purpose. */
+/** Builds the real node as the server does, optionally with a planted bug in its consensus core or state machine. */
 import { createKv } from '../../../src/kv/index.js';
 import { createNode, type CreateNodeOptions } from '../../../src/node/index.js';
 import { createRaft } from '../../../src/raft/index.js';

@@ -8,7 +8,7 @@ import type { Machine } from '../world/cluster.js';
 import { SIM_LOG_SIZES } from '../world/disk.js';
 import { NodeTimers, plainCompressor, SeededEntropy } from '../world/ports.js';
 
-/** What `quorate recover-meta` does to the files of a machine that is down. */
+/** Applies `quorate recover-meta` to the files of a machine that is down. */
 export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false): MetaRecovery | string {
   const owner = world.loop.owner();
   let outcome: MetaRecovery | string = 'no answer';

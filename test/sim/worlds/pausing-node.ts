@@ -1,8 +1,8 @@
 /**
- * Nodes whose requests pause, with work budgets that are cheap to use up.
+ * Nodes whose requests pause, with small work budgets that are quickly exhausted.
  *
- * Virtual time doesn't pass while code runs, so a node would finish a paused request before anything else could happen. Here
- * a paused request does only a few slices per turn, and those turns take time.
+ * Virtual time doesn't pass while code runs, so a node would normally finish a paused request before anything else
+ * could happen. Here, a paused request runs only a few slices per turn, and those turns take simulated time.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
@@ -61,7 +61,7 @@ export function pausingNode(create: CreateSimNode, paceOf: (settings: NodeSettin
 function limitSlices(kv: Kv, clock: Clock, speedup: number, onPause: () => void): void {
   let sliceCount = 0;
   let turnAtMs = NaN;
-  /** Calls `runSlice` for this turn's slices, while it returns true. */
+  /** Calls `runSlice` for each of this turn's slices, and stops early if it returns false. */
   const runTurn = (runSlice: () => boolean): void => {
     if (clock.monoMs() === turnAtMs) return onPause();
     for (let left = 1 + Math.floor(sliceCount * speedup); left > 0; left--) {

@@ -1,6 +1,7 @@
 /**
- * A ready cluster of real nodes in simulated time, three by default, with no faults unless a test injects some. It has helpers to
- * administer the cluster through control calls, to send Redis commands, and to run writers that must not notice anything.
+ * A ready cluster of real nodes (three by default) in simulated time, with no faults unless a test injects some. Its
+ * helpers administer the cluster through control calls, send Redis commands, and run writers that must see no
+ * disruption.
  */
 import assert from 'node:assert/strict';
 
@@ -40,7 +41,7 @@ export class PlainWorld {
       readonly checkpointEntries?: number;
       readonly requestTimeoutMs?: number;
       readonly feed?: ClusterOptions['feed'];
-      /** Runs one or more builds other than the current one. */
+      /** Creates the nodes, for tests that run builds other than the current one. */
       readonly createNode?: CreateSimNode;
       /** Starts the nodes, but leaves creating the cluster to the test. */
       readonly isUnfounded?: boolean;
@@ -85,7 +86,7 @@ export class PlainWorld {
     this.until('born', 60_000, () => (founded && this.cluster.ready ? null : 'not ready'));
   }
 
-  /** Runs until nothing is missing; returns how long that took, in simulated milliseconds. */
+  /** Runs until `missing` returns null. Returns the elapsed time in simulated milliseconds. */
   until(what: string, msMax: number, missing: () => string | null): number {
     const beginMs = this.loop.now();
     for (;;) {
@@ -145,7 +146,10 @@ export class PlainWorld {
     return this.checkers.truth.state?.plans.find((plan) => plan.id === id) ?? null;
   }
 
-  /** Starts a hand-over, and returns its plan's id as soon as the meta group has it. Throws if it is refused. */
+  /**
+   * Starts a hand-over, and returns its plan's id as soon as the meta group has the plan. Throws if the request is
+   * rejected.
+   */
   beginHandOver(wish: AdminRequest): number {
     const newest = (): number => this.checkers.truth.state?.plans.findLast((plan) => plan.handOver)?.id ?? 0;
     const before = newest();
@@ -169,7 +173,10 @@ export class PlainWorld {
     this.stepUntil(`the step ${step}`, SETTLED_MS, () => currentStep(this.checkers) === step);
   }
 
-  /** Gives the slots from `at` on to a new shard, and returns its id. By default the cluster chooses the slot. */
+  /**
+   * Moves the slots from `at` upward to a new shard, and returns the new shard's id. By default, the cluster chooses
+   * the slot.
+   */
   split(group: number, at = 0): number {
     return this.handOver(splitting(group, at));
   }
@@ -195,7 +202,7 @@ export class PlainWorld {
     while (!isThere()) if (!this.loop.step(endMs)) throw new Error(`${what}: not within ${msMax} ms`);
   }
 
-  /** A setting of the cluster. */
+  /** Changes a cluster setting. */
   set(name: string, value: string): void {
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
     const request = { action: 'set', name, value } as const;
@@ -219,7 +226,7 @@ export class PlainWorld {
     return last as unknown as ClusterResponse;
   }
 
-  /** Nothing was refused, lost or counted twice. */
+  /** Checks that no write was rejected, lost or applied twice. */
   checkWriters(): void {
     for (const { answers, errors } of this.writers) {
       assert.deepEqual(errors, []);
@@ -243,7 +250,7 @@ export class PlainWorld {
     return machine;
   }
 
-  /** The answers at the first machine that is up, as text. */
+  /** Sends the commands to the first running machine, and returns the replies as text. */
   ask(...commands: string[][]): string[] {
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
     const replies = new RespReplies();
@@ -267,7 +274,7 @@ export class PlainWorld {
     return keys;
   }
 
-  /** The values of these keys and the number of all, as text. */
+  /** Returns the total key count and the values of these keys, as text. */
   contents(keys: readonly string[]): string {
     return this.ask(['DBSIZE'], ['MGET', ...keys]).join('\n');
   }

@@ -3,12 +3,15 @@ import type { MetaState } from '../../../src/meta/index.js';
 import { BackupWorld } from './backup-world.js';
 
 export class ReshardingWorld extends BackupWorld {
-  /** As the meta group has decided it by now. Unknown after the meta group's recovery. */
+  /** The meta group's latest state. It is unavailable after the meta group has been recovered. */
   get state(): MetaState {
     return this.checkers.truth.state as MetaState;
   }
 
-  /** Waits until the meta group has five members, and returns the nodes with and without one. */
+  /**
+   * Waits until the meta group has five members. Returns the nodes that have a meta group replica, and the nodes that
+   * don't.
+   */
   metaAndOtherNodes(): [number[], number[]] {
     this.set('rebalance', 'manual');
     this.settle(({ shards }) => shards[0]?.replicas.length === 5);
@@ -26,17 +29,17 @@ export class ReshardingWorld extends BackupWorld {
     }
   }
 
-  /** Begins to give the upper half of shard 1 to a new shard on these nodes. */
+  /** Starts moving the upper half of shard 1 to a new shard on these nodes. */
   beginSplitTo(nodes: readonly number[]): number {
     return this.beginHandOver({ action: 'split', group: 1, at: 8192, parts: 0, nodes, force: true });
   }
 
-  /** Writes thousands of keys in commands of a hundred, and returns their names. */
+  /** Writes many keys, a hundred per command, and returns their names. */
   fillMany(prefix: string, count: number, valueBytes: number): string[] {
     return Array.from({ length: count / 100 }, (_, i) => this.fill(`${prefix}${i}:`, 100, valueBytes)).flat();
   }
 
-  /** The sum of a metric on each node that is up. */
+  /** Returns a metric's total for each running node. */
   metric(name: string): number[] {
     return this.cluster.machines.flatMap(({ life }) =>
       life === null

@@ -1,6 +1,7 @@
 /**
- * A cluster that is upgraded node by node, in any order and with faults. A machine's first lives run this build. Later ones
- * also know a synthetic next cluster version, and ask again and again to finish the upgrade.
+ * A cluster that is upgraded node by node, in any order and with faults. Each machine starts on the current build.
+ * After one or two restarts, it also supports a synthetic next cluster version, and repeatedly requests that the
+ * upgrade be finished.
  */
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
@@ -13,7 +14,7 @@ import type { CreateSimNode } from '../world/cluster.js';
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
 const FINISH_EVERY_MS = 300;
-/** The limit per life, because endless requests would keep the meta group from quiescing. */
+/** The maximum number of requests per process, because endless requests would keep the meta group from quiescing. */
 const ASKS_MAX = 40;
 const CALL_MS = 1000;
 
@@ -33,7 +34,7 @@ export class Upgrade {
   refusals = 0;
   finishes = 0;
 
-  /** Machines change builds after their first life, or after their second. */
+  /** A machine switches to the newer build at its first or second restart. */
   readonly createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
     const life = (this.lives.get(settings.grpc) ?? 0) + 1;
     this.lives.set(settings.grpc, life);

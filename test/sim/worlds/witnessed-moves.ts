@@ -12,13 +12,13 @@ import type { Machine } from '../world/cluster.js';
 
 export const SHARDS = 4;
 export const GROUP = 1;
-/** The first is counted up by witnesses, the others hold enough for a checkpoint that takes a while. */
+/** The witnesses increment the first key. The other keys hold enough data to make a checkpoint take a while. */
 export const [KEY = '', ...KEYS] = keysOf(GROUP, SHARDS, 81);
 export const VALUE_BYTES = 20_000;
 
-/** INCRs and GETs of one key in turn, over one connection to each machine. */
+/** Clients that alternate INCR and GET on one key, over one connection to each machine. */
 export class Witnesses {
-  /** Every answer to an INCR. */
+  /** All INCR replies. */
   readonly counted: number[] = [];
   readonly stale: string[] = [];
   readonly errors: string[] = [];
@@ -28,7 +28,7 @@ export class Witnesses {
   private highest = 0;
   private countedAtMs: number;
 
-  /** Each rests for so long between an answer and its next request. */
+  /** Each witness pauses for the given time between a reply and its next request. */
   constructor(
     world: PlainWorld,
     private readonly restMs = 0,
@@ -86,7 +86,7 @@ export class Witnesses {
   }
 }
 
-/** 0 for a key that is not there yet. */
+/** Returns 0 if the key doesn't exist yet. */
 export function numberOf(reply: RespReply): number {
   if (reply.kind === 'int') return reply.value;
   return reply.kind === 'bulk' ? Number(reply.text ?? 0) : NaN;
@@ -97,7 +97,7 @@ export interface Ends {
   readonly to: Machine;
 }
 
-/** The shard's leader, or one that follows it, and a node without a replica of it. */
+/** Picks a move's source (the shard's leader or a follower) and its target (a node with no replica of the shard). */
 export function endsOf(world: PlainWorld, isFromLeader = true): Ends {
   const shard = world.look()?.shards.find(({ id }) => id === GROUP);
   const holders = shard?.replicas.map(({ node }) => node) ?? [];

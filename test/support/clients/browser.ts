@@ -1,11 +1,11 @@
-/** Starts the system's Chromium without a window. */
+/** Starts the system's Chromium in headless mode. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { chromium, type Browser } from 'playwright-core';
 
 export const NO_BROWSER = 'no chromium on the PATH (Debian: apt-get install chromium)';
 
-/** Undefined if there is none. */
+/** The path to Chromium, or undefined if it isn't installed. */
 export const CHROMIUM = (process.env['PATH'] ?? '')
   .split(path.delimiter)
   .map((folder) => path.join(folder, 'chromium'))

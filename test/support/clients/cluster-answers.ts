@@ -52,7 +52,7 @@ export function makePlan(id: number, more: Partial<PlanInfo> = {}): PlanInfo {
   return { id, kind: 'drain', state: 'running', node: 1, note: '', begunMs: 5, endedMs: 0, moves, ...more };
 }
 
-/** Three nodes, the meta group and two shards on all of them. */
+/** A three-node cluster. Every node has a replica of the meta group and of both shards. */
 export function makeCluster(more: Partial<ClusterResponse> = {}): ClusterResponse {
   const replicas = [1, 2, 3].map((node) => ({ replica: node, node, isLearner: false }));
   const shard = { configurationVersion: 1, replicas };

@@ -4,7 +4,9 @@ import type { BulkClient, KeyState } from '../../../src/client/index.js';
 
 const latin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
 
-/** A collection's type and elements, such as `hash a=1 b=2`. Those that have no order of their own are sorted. */
+/**
+ * Formats a collection's type and elements, such as `hash a=1 b=2`. The elements of unordered collections are sorted.
+ */
 export function describeCollection(pieces: readonly Uint8Array[]): string {
   const type = typeOfPiece(pieces[0] as Uint8Array);
   const elements = pieces.flatMap((piece) =>
@@ -20,7 +22,7 @@ export function describeCollection(pieces: readonly Uint8Array[]): string {
   return `${type} ${elements.filter(isInOrder).concat(others).join(' ')}`;
 }
 
-/** `DATABASE KEY`, and `VALUE` or `VALUE until TIME`, with one character for each byte. */
+/** Maps `DATABASE KEY` to `VALUE` or `VALUE until TIME`, using one character per byte. */
 export function describeKeys(states: readonly KeyState[]): Record<string, string> {
   const keys: Record<string, string> = {};
   const pieces = new Map<Uint8Array, Uint8Array[]>();

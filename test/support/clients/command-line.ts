@@ -1,4 +1,4 @@
-/** Runs a command line with the control client of a test, and returns what it printed. */
+/** Runs a CLI command with a test's control client, and returns its output. */
 import { randomBytes } from 'node:crypto';
 
 import { runCommandLine, type Tty, type CliDeps } from '../../../src/cli/index.js';

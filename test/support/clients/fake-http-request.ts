@@ -1,4 +1,4 @@
-/** An HTTP request without a socket: a GET without headers, unless the test says otherwise. */
+/** A fake HTTP request that needs no socket. By default, it is a GET with no headers. */
 import type { HttpRequest } from '../../../src/ports/index.js';
 
 export function fakeHttpRequest(

@@ -79,7 +79,7 @@ export class FeedFollower {
     return reply.kind;
   }
 
-  /** Reads until there is no more for now. */
+  /** Reads until no more events are available. */
   drain(bytesMax: number): FeedReply['kind'] {
     do this.step(bytesMax);
     while (this.isDue);

@@ -8,11 +8,11 @@ import type { ClientDuplexStream, ClientReadableStream, ServiceError } from '@gr
 import { loadSync } from '@grpc/proto-loader';
 import type { MethodDefinition } from '@grpc/proto-loader';
 
-/** A message as JSON-like fields in camelCase; unset ones are zero. */
+/** A message as JSON-like fields in camelCase. Unset fields have their zero values. */
 export type Fields = Record<string, unknown>;
 
 export interface CallOutcome {
-  /** gRPC status by name; OK. */
+  /** The name of the gRPC status, such as OK. */
   readonly code: string;
   readonly message: string;
   readonly response: Fields;
@@ -33,7 +33,7 @@ const HEALTH = loadSync('health/v1/health.proto', {
   ...OPTIONS,
 })['grpc.health.v1.Health'] as unknown as Methods;
 
-/** Decodes an `Error` with the library's own decoder, by way of a result that holds it. */
+/** Decodes an `Error` with the library's own decoder, by wrapping it in a result message. */
 function decodeError(bytes: Buffer): Fields {
   const decode = METHODS['BatchGet']?.responseDeserialize;
   if (decode === undefined || bytes.length > 16_000)
@@ -145,7 +145,7 @@ function outcomeOf(error: ServiceError | null, response: Fields | undefined): Ca
   };
 }
 
-/** Services that a server's reflection names. */
+/** Lists a server's services through gRPC reflection. */
 export async function reflectedServices(address: string): Promise<string[]> {
   const tree = loadPackageDefinition(
     loadSync('reflection/v1/reflection.proto', {

@@ -1,6 +1,7 @@
 /**
- * An HTTP client that knows nothing but an OpenAPI document. It finds an operation by its id, and puts each argument where the
- * document says. It throws if a response has a status, a type or a field that the document doesn't promise, or lacks one that it does.
+ * An HTTP client that is driven only by an OpenAPI document. It finds an operation by its id, and places each argument
+ * where the document specifies. It throws if a response has an undocumented status, type or field, or lacks a required
+ * field.
  */
 export interface Schema {
   readonly $ref?: string;

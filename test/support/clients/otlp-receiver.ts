@@ -1,4 +1,4 @@
-/** A small collector for tests: takes spans by OTLP over HTTP in JSON, and draws traces as trees. */
+/** A small collector for tests. It receives spans as JSON over OTLP/HTTP, and renders traces as trees. */
 import { createServer, type IncomingHttpHeaders, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -34,7 +34,7 @@ export type ReceivedSpan = z.output<typeof span> & { readonly resource: z.output
 export class OtlpReceiver {
   readonly spans: ReceivedSpan[] = [];
   readonly requests: { path: string; headers: IncomingHttpHeaders; body: string }[] = [];
-  /** The status of its answers. */
+  /** The HTTP status that the collector responds with. */
   status = 200;
   private readonly server: Server = createServer((request, response) => {
     void text(request).then((body) => {
@@ -49,7 +49,7 @@ export class OtlpReceiver {
     });
   });
 
-  /** Returns its URL. */
+  /** Starts listening and returns the collector's URL. */
   async listen(): Promise<string> {
     await new Promise<void>((resolve) => this.server.listen(0, '127.0.0.1', resolve));
     return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
@@ -60,7 +60,7 @@ export class OtlpReceiver {
     return new Promise((resolve) => this.server.close(resolve));
   }
 
-  /** The spans below the one with this id. */
+  /** Renders the descendants of the span with this id. */
   treeBelow(spanId: string): string {
     return drawTree(
       this.spans.map(({ spanId, parentSpanId, name, status }) => ({
@@ -81,7 +81,7 @@ interface TreeSpan {
   readonly error: string | null;
 }
 
-/** Draws spans as `name!ERROR(child, child)`, with the children in the order of the alphabet. */
+/** Renders spans as `name!ERROR(child, child)`, with the children in alphabetical order. */
 export function drawTree(spans: readonly TreeSpan[], parentId: string): string {
   const draw = ({ name, error, spanId }: TreeSpan): string => {
     const children = drawTree(spans, spanId);

@@ -46,7 +46,7 @@ export function headerBlock(headers: Readonly<Record<string, string>>): Buffer {
   return Buffer.concat(parts);
 }
 
-/** From 127 on, the rest follows in groups of seven bits (RFC 7541, section 5.1). */
+/** For lengths of 127 or more, the remainder follows in groups of seven bits (RFC 7541, section 5.1). */
 function headerLength(length: number): Uint8Array {
   if (length < 127) return Uint8Array.of(length);
   const bytes = [127];
@@ -66,17 +66,17 @@ export function grpcHeaders(path: string): Record<string, string> {
   };
 }
 
-/** One connection; the greeting was sent. */
+/** A connection on which the HTTP/2 preface has already been sent. */
 export class RawHttp2 {
   /** The number of frames received, by type. */
   readonly came = new Map<number, number>();
   isClosed = false;
   private rest = Buffer.alloc(0);
-  /** Ends the wait of a `send`. */
+  /** Wakes a `send` that is waiting. */
   private wake: () => void = () => undefined;
 
   private constructor(private readonly socket: net.Socket) {
-    socket.on('error', () => undefined); // a reset is one way to be closed
+    socket.on('error', () => undefined); // the peer may close the connection with a reset
     socket.on('close', () => {
       this.isClosed = true;
       this.wake();

@@ -1,4 +1,4 @@
-/** gRPC listeners for tests: with production's limits, or the test's own, and handlers that serve one kind of call. */
+/** Helpers for gRPC listeners in tests: production or custom limits, and handlers that serve only one kind of call. */
 import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/grpc/listeners.js';
 import { refuseUninitialised } from '../../../src/api/index.js';
 import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';

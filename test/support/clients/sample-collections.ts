@@ -1,9 +1,12 @@
-/** Collections in every encoding of RDB: the commands that make them, and what real servers dumped (test/data/rdb). */
+/**
+ * Sample collections in every RDB encoding: the commands that create them, and their dumps from real servers
+ * (test/data/rdb).
+ */
 import { readFileSync } from 'node:fs';
 
 const linesOf = (name: string): string[] => readFileSync(`test/data/rdb/${name}`, 'utf8').trim().split('\n');
 
-/** With the placeholders expanded as make-payloads.sh does. */
+/** The commands, with their placeholders expanded in the same way as in make-payloads.sh. */
 export const SAMPLE_COMMANDS: readonly string[][] = linesOf('collections.txt').map((line) =>
   line
     .replace(/TEXT_(\d+)/g, (_, count: string) => 'x'.repeat(Number(count)))

@@ -1,4 +1,4 @@
-/** For tests of the cluster bus and what uses it: some nodes with nothing but a bus, over links in memory. */
+/** Nodes that have only a cluster bus and in-memory links, for testing the bus and the code that uses it. */
 import { ClusterBus } from '../../../src/gateway/index.js';
 import { MetricsRegistry, type NodeId } from '../../../src/base/index.js';
 import { decodeForwardFrame, type ForwardVisitor } from '../../../src/codec/index.js';
@@ -32,7 +32,7 @@ export class BusWorld {
     this.world.run(ms);
   }
 
-  /** A node's process starts, and replaces the one before. Links have to be healed. */
+  /** Starts a node's process, replacing its previous process. The caller must heal the links afterward. */
   start(id: NodeId, bootNumber: number): ClusterBus {
     const timers = this.world.timersOf(this.world.nodeClock());
     const bus = new ClusterBus({

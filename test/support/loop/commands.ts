@@ -26,12 +26,14 @@ import {
 
 export type Argument = string | number | bigint | Uint8Array;
 
-/** A command of the registry as bytes: `call('set', 'k', 'v', 'px', 100)`, `call('object|freq', 'freq', 'k')`. */
+/**
+ * Encodes a command from the registry, as in `call('set', 'k', 'v', 'px', 100)` or `call('object|freq', 'freq', 'k')`.
+ */
 export function call(name: string, ...args: readonly Argument[]): Uint8Array {
   return callWith(name, args);
 }
 
-/** As `call`, for more arguments than a function takes. */
+/** Like `call`, but takes an array, for argument lists that are too long to spread. */
 export function callWith(name: string, args: readonly Argument[]): Uint8Array {
   const w = new ByteWriter();
   beginCall(w, commandNamed(name));
@@ -59,7 +61,7 @@ export function mgetCommand(...keys: string[]): Uint8Array {
   return callWith('mget', keys);
 }
 
-/** A result in words: `ok`, `nil`, `"text"`, `7`, `[…]`, `error 1`, or the reason of a failure. */
+/** Formats a result as `ok`, `nil`, `"text"`, `7`, `[…]`, `error 1`, or a failure's reason. */
 export function describeResult(bytes: Uint8Array, start = 0, end = bytes.length): string {
   const r = new ByteReader(bytes, start, end);
   const text = readResult(r);
@@ -107,7 +109,7 @@ export function sessionOf(bytes: Uint8Array): string | null {
   return `${session}/${grantedMs}/${sequence}`;
 }
 
-/** The command that a sink was given back, in words: `get a`, `set a=1`. */
+/** Formats a command that was returned to a sink, such as `get a` or `set a=1`. */
 export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length): string {
   const op = bytes[start] as number;
   if (op === Op.resolve) return 'resolve';
@@ -124,7 +126,7 @@ export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length
 /** Stands in for a client connection, or any other component that submits commands to a replica. */
 export class RecordingSink implements ResultSink {
   readonly unanswered = new PendingCounts();
-  /** Everything in the order it came: `1: ok`, `2 refused NOT_LEADER 0: get a`. */
+  /** All outcomes in order of arrival, such as `1: ok` or `2 refused NOT_LEADER 0: get a`. */
   readonly lines: string[] = [];
   /** Set by a test around calls that must not reply synchronously. */
   quiet = false;

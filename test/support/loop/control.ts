@@ -31,7 +31,7 @@ export class ControlNet {
   private readonly atNodePort = new Map<string, string>();
   readonly calls: { from: string; to: string; method: ControlMethod }[] = [];
   latencyMs: () => number = () => 2;
-  /** Whether a call is lost, and on which way. */
+  /** Decides whether a call's request or reply is lost. */
   lose: (from: string, to: string, method: ControlMethod) => Lost = () => null;
 
   constructor(readonly world: LoopWorld) {}
@@ -85,7 +85,7 @@ export interface Membership {
   readonly state: MetaState;
 }
 
-/** A server: waiting at first, then a member that answers as src/node/administration/control-service.ts does. */
+/** A server that waits to join a cluster, and then responds like src/node/administration/control-service.ts. */
 export class TestServer {
   readonly self: Instance;
   readonly waiting: UninitializedNode;
@@ -138,7 +138,7 @@ export class TestServer {
     return this.self.addresses.grpc;
   }
 
-  /** An operator's `init` here; the outcome is in the returned list once there is one. */
+  /** Runs an operator's `init` on this server. The outcome is added to the returned list when it is known. */
   init(
     request: Partial<ControlMethods['init']['request']> = {},
   ): (string | ControlMethods['init']['response'])[] {

@@ -37,10 +37,10 @@ export class FakedCoordinatorWorld {
     code: 'UNAVAILABLE',
     message: 'nobody is asked here',
   });
-  /** Orders that are answered when `late` is run. */
+  /** Selects the orders that get no response until `late` is run. */
   isSlow: (order: Order) => boolean = () => false;
   readonly late: (() => void)[] = [];
-  /** Commands that the meta group has not committed yet; null: it commits at once. */
+  /** Commands that the meta group hasn't committed yet. If null, it commits immediately. */
   held: (() => void)[] | null = null;
 
   constructor(public state: MetaState) {}

@@ -42,11 +42,11 @@ export interface Handed {
   readonly isAlone: boolean;
   readonly sink: CommandSink;
   readonly token: number;
-  /** What was asked of a read that does not go through the log; 0 for all others. */
+  /** The flags of a read that bypasses the log, or 0 for any other command. */
   readonly readFlags: number;
 }
 
-/** A replica as gateway and forward server see it. Everything waits until the test decides. */
+/** A fake replica for the gateway and the forward server. Each command stays pending until the test completes it. */
 export class FakeReplica {
   serves = true;
   servesAnyReads = true;
@@ -261,7 +261,7 @@ export class GatewayNode {
 
   readonly nowMs: () => number;
 
-  /** Frames that went by way of this node. */
+  /** The number of frames that this node relayed. */
   get passedOn(): number {
     const family = this.metrics.list().find(({ name }) => name === 'forward_passed_on_total');
     const cell = family?.cells[0]?.cell;
@@ -318,7 +318,7 @@ export class GatewayWorld {
     return node;
   }
 
-  /** Every node learns, in this term, who leads the shard. */
+  /** Notifies every node of the shard's leader in this term. */
   lead(group: GroupId, leader: NodeId, term: number): void {
     for (const node of this.nodes) {
       const replica = node.replica(group);

@@ -50,7 +50,10 @@ interface Pending {
   readonly isRead: boolean;
 }
 
-/** A client at one node; it hands commands in with the flags of a gateway (docs/decisions/0001-order-and-batching.md). */
+/**
+ * A client of one node. It submits commands with the same flags as a gateway
+ * (docs/decisions/0001-order-and-batching.md).
+ */
 class Connection {
   private readonly sink = new RecordingSink();
   private readonly pending = new Map<number, Pending>();
@@ -151,7 +154,7 @@ export class GroupChaos {
   private readonly prng: Prng;
   private readonly connections: Connection[] = [];
   private values = 0;
-  /** Some connections only read and the others only write: so no read rides in the log. */
+  /** If true, some connections only read and the others only write, so no read goes through the log. */
   private readonly isApart: boolean;
 
   constructor(

@@ -1,4 +1,6 @@
-/** Nodes with a real host and real replicas of some groups, wired over memory: everything but sockets and disks. */
+/**
+ * Nodes with a real host and real replicas of some groups, connected in memory. Only the sockets and disks are fake.
+ */
 import { MetricsRegistry, type GroupId } from '../../../src/base/index.js';
 import { Replica } from '../../../src/group/index.js';
 import { Host, type HostOptions } from '../../../src/host/index.js';
@@ -153,7 +155,7 @@ export class TestHosts {
   freeBytes: (node: number) => number = () => Infinity;
   /** The boot number that peers see. A higher number means that the node restarted. */
   bootNumber: (node: number) => number = () => 1;
-  /** Nodes that say that they are stopping. */
+  /** Nodes that report that they are shutting down. */
   readonly stopping = new Set<number>();
   /** Nodes that must not lead any group. */
   readonly evictsLeaders = new Set<number>();

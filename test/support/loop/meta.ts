@@ -1,4 +1,4 @@
-/** Builders of cluster states for the tests of meta, coordinator, node and gateway. */
+/** Builds cluster states for the meta group, coordinator, node and gateway tests. */
 import {
   appendCommand,
   beginEntry,
@@ -27,7 +27,7 @@ export function makeInstance(i: number, instanceId = `instance-${i}`): Instance 
   return { instanceId, addresses: makeAddresses(i), versions: KNOWN_VERSIONS, profile };
 }
 
-/** The command with which an instance registers a start at the addresses number `i`. */
+/** The command that registers an instance's start, using the addresses from `makeAddresses(i)`. */
 export function makeRegistration(instanceId: string, i: number, versions = KNOWN_VERSIONS): Uint8Array {
   const { profile } = makeInstance(i);
   const nonce = instanceId.replace('instance', 'nonce');

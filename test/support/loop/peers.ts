@@ -21,7 +21,7 @@ export interface SentFrame {
 
 export class MemoryPeers {
   private readonly handlers = new Map<NodeId, PeerHandlers>();
-  /** Grows with every cut of a pair: what was in flight then is lost. */
+  /** Counts the cuts between each pair of nodes. Frames that were in flight during a cut are lost. */
   private readonly cuts = new Map<string, number>();
   private readonly down = new Set<string>();
   readonly frames: SentFrame[] = [];
@@ -29,7 +29,7 @@ export class MemoryPeers {
   latencyMs: (from: NodeId, to: NodeId, channel: PeerChannel) => number = () => 1;
   /** Disables one direction of a link. The sender sees it as disconnected. */
   isMute: (from: NodeId, to: NodeId) => boolean = () => false;
-  /** Nodes that take nothing from others until `drain`: their links are full. */
+  /** Nodes whose incoming links are full. They accept no frames until `drain` is called. */
   private readonly full = new Set<NodeId>();
 
   constructor(

@@ -47,7 +47,7 @@ export class ManualHost implements ReplicaHost {
   nearestNode = 0;
   isNodeRestarting = false;
   hasWaitingCheckpoints = false;
-  /** Readys that wait for their write, in order. */
+  /** Readys that are waiting for their writes to become durable, in order. */
   unsaved: Waiting[] = [];
   readonly silent: Replica[] = [];
   private callbacks: (() => void)[] = [];
@@ -61,7 +61,7 @@ export class ManualHost implements ReplicaHost {
     this.checkpoints = new MemoryCheckpointStore(later);
   }
 
-  /** What was persisted so far is durable now. */
+  /** Makes all writes so far durable. */
   persist(): void {
     const done = this.unsaved;
     this.unsaved = [];
@@ -175,7 +175,7 @@ export class ReplicaUnderTest {
     });
   }
 
-  /** One turn as the host takes it; nothing becomes durable in it. */
+  /** Runs one turn as the host would, without making anything durable. */
   turn(): void {
     this.host.dirty = false;
     this.replica.propose();
@@ -185,7 +185,7 @@ export class ReplicaUnderTest {
     this.replica.processReady();
   }
 
-  /** Turns and writes until nothing is left to do. */
+  /** Runs turns and persists their writes until there is nothing left to do. */
   settle(): void {
     for (let i = 0; i < 100; i++) {
       this.turn();
@@ -195,7 +195,7 @@ export class ReplicaUnderTest {
     throw new Error('the replica never rests');
   }
 
-  /** Makes it lead, with an entry of its own term committed. */
+  /** Makes the replica the leader and commits an entry in its term. */
   lead(): this {
     this.replica.raft.campaign();
     this.settle();
@@ -215,7 +215,7 @@ export class ReplicaUnderTest {
     this.replica.step(makeMessage(type, { term: this.replica.raft.term, ...fields }));
   }
 
-  /** The other voters have everything that this one sent. */
+  /** The other voters acknowledge the entries up to `index`, which defaults to the whole log. */
   acknowledge(index = this.replica.raft.lastIndex): void {
     for (const from of this.others()) this.step('append_response', { from, index });
   }
@@ -231,7 +231,7 @@ export class ReplicaUnderTest {
     return this.voters.filter((id) => id !== 1);
   }
 
-  /** Bytes of the entries in its log, in order. */
+  /** The bytes of each entry in the replica's log, in order. */
   entries(): Uint8Array[] {
     return this.host.store.logOf(this.replica.group).entries.map((entry) => entry.data);
   }

@@ -19,7 +19,7 @@ import type {
 import { DiskFailures } from '../../../src/storage/disk-failures.js';
 import { LostReplicas } from '../../../src/storage/log/lost-replicas.js';
 
-/** Runs something later: the event loop's `soon`, or a test's own list. */
+/** Defers a callback, using either the event loop's `soon` or a test's own queue. */
 export type Later = (run: () => void) => void;
 
 interface GroupLog {
@@ -37,7 +37,7 @@ export class MemoryLogStore implements LogStore {
   openBytes = 0;
   writing = false;
   flushes = 0;
-  /** The error of the next flush. */
+  /** If set, the next flush fails with this error. */
   failure: Error | null = null;
 
   constructor(private readonly later: Later) {}
@@ -57,7 +57,7 @@ export class MemoryLogStore implements LogStore {
     this.dirty = true;
   }
 
-  /** Ids of replicas by group, as they were created; tombstones of those that were removed. */
+  /** The ids of created replicas by group, and the tombstones of removed replicas. */
   readonly replicas = new Map<number, number>();
   readonly tombstones = new Map<number, number>();
   lost = LostReplicas.from(undefined);
@@ -211,10 +211,10 @@ export class MemoryLogStore implements LogStore {
   }
 }
 
-/** A file: u32 length, the meta as JSON, then chunks, each behind its length. */
+/** A file consists of a u32 length, the metadata as JSON, and then length-prefixed chunks. */
 export class MemoryCheckpointStore implements CheckpointStore {
   readonly files = new Map<string, Uint8Array>();
-  /** Chunks that are read from a source per call of the event loop: other entries are applied in between. */
+  /** Sources are read in small chunks over several event loop calls, so that other entries are applied in between. */
   readonly chunkBytes = 64;
   prunes = 0;
 
@@ -288,7 +288,7 @@ export class MemoryCheckpointStore implements CheckpointStore {
     });
   }
 
-  /** Chunks that broken transfers left, by the identity of the file. */
+  /** Chunks left by interrupted transfers, by file identity. */
   readonly partials = new Map<string, Uint8Array>();
 
   receive(
@@ -329,7 +329,7 @@ export class MemoryCheckpointStore implements CheckpointStore {
   }
 
   dropOldPartials(): void {
-    // Time is not what these tests are about.
+    // These tests don't depend on timing.
   }
 
   prune(group: number, keep: readonly CheckpointPointer[], done: Done): void {

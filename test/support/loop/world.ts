@@ -1,6 +1,6 @@
 /**
- * For tests of the turn loop and the gateway: virtual time, a node's clock and timers, a quiet logger, and
- * `fatal` as an exception. Nothing runs by itself: a test moves time with `run`.
+ * A fixture for turn loop and gateway tests. It provides virtual time, a node's clock and timers, a quiet logger, and a
+ * `fatal` that throws. Nothing runs until the test advances time with `run`.
  */
 import { MetricsRegistry, Prng, type Fatal } from '../../../src/base/index.js';
 import type { Entropy, Logger } from '../../../src/ports/index.js';
@@ -39,7 +39,7 @@ export class LoopWorld {
     this.loop.runUntil(this.loop.now() + ms);
   }
 
-  /** Lets time pass until `holds`; fails after `ms`. */
+  /** Advances time until `holds` returns true. Fails after `ms`. */
   until(holds: () => boolean, what: string, ms = 20_000): void {
     const endMs = this.loop.now() + ms;
     while (!holds()) {
@@ -48,7 +48,7 @@ export class LoopWorld {
     }
   }
 
-  /** Sum of a counter over all labels that agree with `labels`. */
+  /** Sums a counter over all label sets that match `labels`. */
   count(name: string, labels: Readonly<Record<string, string>> = {}): number {
     const family = this.metrics.list().find((f) => f.name === name);
     if (family === undefined) return 0;

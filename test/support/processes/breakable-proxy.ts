@@ -6,7 +6,7 @@ export class BreakableProxy {
   private address = '';
   private readonly sockets = new Set<Socket>();
 
-  /** An address of 127.0.0.1 that leads to `target`; the same one for later calls, which need not name it again. */
+  /** Returns an address on 127.0.0.1 that forwards to `target`. Later calls return the same address. */
   async reach(target: string): Promise<string> {
     if (this.address !== '') return this.address;
     const colon = target.lastIndexOf(':');
@@ -35,7 +35,7 @@ export class BreakableProxy {
       this.sockets.delete(from);
       to.destroy();
     });
-    // `close` follows.
+    // A `close` event follows every error.
     from.on('error', () => undefined);
     from.pipe(to);
   }

@@ -31,7 +31,7 @@ export function untilServing(node: ServerNode): Promise<void> {
   }, `node ${node.number} serves`);
 }
 
-/** Memory of the node's process that is in RAM now, in bytes. */
+/** The current resident memory of the node's process, in bytes. */
 export function residentBytes(node: ServerNode): number {
   return memoryLine(node, 'VmRSS');
 }
@@ -48,7 +48,7 @@ function memoryLine(node: ServerNode, name: 'VmRSS' | 'VmHWM'): number {
   return Number(found[1]) * KIB;
 }
 
-/** The sum of one figure of `/metrics` over all label sets that contain `labels`. */
+/** Sums one metric from `/metrics` over all label sets that contain `labels`. */
 export async function figureOf(node: ServerNode, name: string, labels = ''): Promise<number> {
   const text = await (await fetch(`http://127.0.0.1:${node.ports.http}/metrics`)).text();
   let sum = 0;

@@ -1,10 +1,10 @@
-/** A newer build of this program: a copy of what is built that also knows a synthetic next cluster version. */
+/** Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version. */
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { makeEditedBuild } from '../../../chaos/processes/edited-build.js';
 
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
-/** Makes it in a folder; returns the script to run. */
+/** Creates the build in `folder`, and returns the script to run. */
 export function makeNewerBuild(folder: string): string {
   return makeEditedBuild(folder, {
     file: 'base/cluster-version.js',

@@ -65,7 +65,7 @@ export function makeEntry(index: number, term: number, text = ''): Entry {
   return { index, term, kind, data: text === '' ? EMPTY_BYTES : encodeUtf8(text) };
 }
 
-/** Entries with these terms, from index `first` on. */
+/** Builds entries with these terms, starting at index `first`. */
 export function makeEntries(terms: readonly number[], first = 1): Entry[] {
   return terms.map((term, i) => makeEntry(first + i, term, `e${first + i}`));
 }
@@ -120,14 +120,14 @@ const DEFAULTS: {
   },
 };
 
-/** From replica 2 to replica 1 in term 1, unless told otherwise. */
+/** By default, the message is from replica 2 to replica 1 in term 1. */
 export function makeMessage<T extends MessageType>(type: T, fields: Fields<T> = {}): Message {
   return { from: 2, to: 1, term: 1, configurationVersion: 1, ...DEFAULTS[type], ...fields } as Message;
 }
 
 export const MESSAGE_TYPES = Object.keys(DEFAULTS) as MessageType[];
 
-/** Takes Readys, persists and applies them at once, until there are none; returns them. */
+/** Takes, persists and applies Readys until none are left, and returns them. */
 export function settle(raft: Raft): Ready[] {
   const readys: Ready[] = [];
   while (raft.hasReady()) {
@@ -141,7 +141,7 @@ export function settle(raft: Raft): Ready[] {
   return readys;
 }
 
-/** All messages that leave when everything is persisted at once. */
+/** Returns all messages that the replica sends if every write is persisted immediately. */
 export function sent(raft: Raft): Message[] {
   return settle(raft).flatMap((ready) => [...ready.messages, ...ready.messagesAfterPersist]);
 }
@@ -155,7 +155,7 @@ export function makeFollower(
   return createRaft(makeOptions(1, options), makeInitial(voters, entries, initial));
 }
 
-/** Replica 1 as a fresh candidate whose own vote is durable; its requests were taken. */
+/** Replica 1 as a new candidate whose own vote is durable. Its vote requests have already been taken. */
 export function makeCandidate(
   voters: readonly number[] = [1, 2, 3],
   entries: readonly Entry[] = [],
@@ -182,7 +182,7 @@ export function makeLeader(
   return raft;
 }
 
-/** Acknowledges everything that the leader holds, from `from`. */
+/** Makes replica `from` acknowledge the entries up to `index`, which defaults to the leader's whole log. */
 export function acknowledge(raft: Raft, from: number, index = raft.lastIndex): void {
   raft.step(makeMessage('append_response', { from, term: raft.term, index }));
 }

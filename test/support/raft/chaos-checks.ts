@@ -32,7 +32,7 @@ export class ChaosChecks {
     private readonly suspects: ReadonlySet<number>,
   ) {}
 
-  /** `ask` returns false when the read was refused. */
+  /** `ask` returns false if the read was rejected. */
   onRead(context: number, ask: () => boolean): void {
     this.reads.set(context, { committed: this.committedMax });
     if (!ask()) this.reads.delete(context);
@@ -121,7 +121,7 @@ export class ChaosChecks {
     const term = raft.termAt(index);
     const holds = (id: number): boolean => {
       const holder = this.cluster.replicas.get(id);
-      // What a disk lost later was there when it was acknowledged.
+      // Data that a disk lost later was still durable when it was acknowledged.
       if (holder === undefined || this.suspects.has(id)) return true;
       return isOnDisk(holder, index, term);
     };

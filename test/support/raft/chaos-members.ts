@@ -18,13 +18,13 @@ import type { RaftCluster, TestReplica } from './cluster.js';
 
 /** Larger groups wouldn't cover any new cases. */
 const MEMBERS_MAX = 6;
-/** Ids that a run may use up. */
+/** The maximum number of replica ids that a run may use. */
 const IDS_MAX = 24;
 
 export class ChaosMembers {
   readonly counts = { changes: 0, joints: 0, refused: 0, removed: 0 };
   private readonly seenJoint = new Set<number>();
-  /** Accepted by a leader, by index and term of the entry. */
+  /** Changes that a leader accepted, by the entry's index and term. */
   private readonly accepted = new Map<string, MembershipChange>();
   /** Members of every configuration that took effect. */
   private readonly everMembers = new Set<number>();
@@ -117,7 +117,7 @@ export class ChaosMembers {
     const { prng } = this;
     const some = (ids: readonly number[], chance: number): number[] => ids.filter(() => prng.chance(chance));
     const room = Math.min(MEMBERS_MAX - voters.length - learners.length, IDS_MAX - highestId);
-    // Without learners there is nothing to promote: mostly some are added first.
+    // Without learners there is nothing to promote, so usually add some first.
     const adds =
       room > 0 && prng.chance(learners.length === 0 ? 0.7 : 0.2) ? prng.between(1, Math.min(room, 2)) : 0;
     const promote = some(learners, 0.6);

@@ -17,9 +17,9 @@ interface Acknowledged {
 export class ChaosTalk {
   /** By replica, across restarts: the highest term in which it acknowledged or voted. */
   private readonly promisedTerms = new Map<number, number>();
-  /** By replica: the furthest that it acknowledged in its newest term. */
+  /** By replica: the highest index that it acknowledged in its newest term. */
   private readonly acknowledged = new Map<number, Acknowledged>();
-  /** By replica and term: what was committed when it first asked for prevotes in it. */
+  /** By replica and term: the highest index committed anywhere when it first requested prevotes for that term. */
   private readonly askedAt = new Map<string, number>();
 
   constructor(
@@ -30,7 +30,7 @@ export class ChaosTalk {
     private readonly membersChange: boolean,
   ) {}
 
-  /** After every step. */
+  /** Called after every step. */
   noteRoles(): void {
     for (const { raft } of this.cluster.replicas.values()) {
       if (raft?.role !== 'precandidate') continue;
@@ -70,13 +70,13 @@ export class ChaosTalk {
 
   private checkAcknowledged(replica: TestReplica, term: number, index: number): void {
     const raft = replica.live;
-    // In a later term its log may have changed since.
+    // If the replica has moved to a later term, its log may have changed.
     if (raft.term !== term || index === 0) return;
     const entryTerm = raft.termAt(index);
     for (const { raft: leader } of this.cluster.replicas.values()) {
       if (leader?.role !== 'leader' || leader.term !== term) continue;
       const leaderHas = leader.termAt(index);
-      // Below the truncation the term is not known; there the entry is committed.
+      // The terms of truncated entries are unknown, but those entries are committed.
       const isKnown = entryTerm > 0 && (leaderHas > 0 || index > leader.lastIndex);
       const what = `${raft.id} acknowledges ${index}, of term ${entryTerm}, which is of term ${leaderHas} at leader ${leader.id}`;
       this.checks.demand('what is acknowledged is the leader’s', !isKnown || leaderHas === entryTerm, what);

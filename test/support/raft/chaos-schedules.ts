@@ -190,7 +190,10 @@ function votes(chaos: ChaosActions): Schedule {
   ];
 }
 
-/** `pace`: how long a majority lasts. A short one leaves entries half-way, a long one gives leaders time to commit. */
+/**
+ * `pace` sets how long a majority lasts. A short pace leaves entries partly replicated, and a long pace gives leaders
+ * time to commit.
+ */
 function majorities(chaos: ChaosActions, pace: 1 | 3): Schedule {
   return [
     { weight: 20 * pace, act: (id) => chaos.tick(id) },

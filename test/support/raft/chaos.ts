@@ -13,10 +13,10 @@ import { ChaosTalk } from './chaos-messages.js';
 import { RaftCluster } from './cluster.js';
 import type { ReplicaDisk } from './cluster.js';
 
-/** In steps, of which a replica ticks in about one of twenty-five. */
+/** Measured in steps. A replica ticks about once every 25 steps. */
 const PROMISE_STEPS = 1000;
 const PROMISE_STEPS_LONG = 3000;
-/** While a cluster heals all tick at once. */
+/** While a cluster heals, all replicas tick at the same time. */
 const HEALING_TICK_STEPS = 25;
 /** Several election timeouts without faults, which is enough even for a follower that needs a snapshot first. */
 const READY_TICKS_MAX = 60;
@@ -34,7 +34,7 @@ export class RaftChaos {
   private readonly weightTotal: number;
   private readonly networkMax: number;
 
-  /** Terms whose deposed leaders were asked. */
+  /** Terms whose deposed leaders have already been sent a read. */
   private readonly askedOld = new Set<number>();
   private nextContext = 1;
   private proposals = 0;
@@ -42,10 +42,10 @@ export class RaftChaos {
   /** A paused process. Only its clock keeps running. */
   private asleep = 0;
   private asleepUntilMs = 0;
-  /** By candidate: its last requests for votes. */
+  /** Each candidate's most recent vote requests. */
   private readonly lastVotes = new Map<number, readonly Message[]>();
   private heldForSleeper: Message[] = [];
-  /** Replicas whose disks lost something, and what the disks held some time ago. */
+  /** Replicas whose disks lost data, and earlier states of the disks. */
   private readonly suspects = new Set<number>();
   private readonly oldDisks = new Map<number, ReplicaDisk>();
   private crashes = 0;
@@ -57,7 +57,7 @@ export class RaftChaos {
   constructor(
     readonly seed: number,
     profile: ChaosProfile = 'all',
-    /** Time goes by a millisecond a step, the same for all. */
+    /** Time advances by one millisecond per step, equally for all replicas. */
     readonly withLeases = profile === 'leases' || profile === 'pairs',
   ) {
     this.prng = new Prng(seed);
@@ -181,7 +181,7 @@ export class RaftChaos {
       if (leader.status().transferTarget !== 0) continue;
       this.propose();
       cluster.settle();
-      cluster.run(2); // a heartbeat: it may be what brings the news of the commit
+      cluster.run(2); // a heartbeat may be needed to announce the commit
       this.checkAll();
       if (this.isConverged()) return;
     }
@@ -198,7 +198,7 @@ export class RaftChaos {
     return membersOf(configuration).every((id) => this.suspects.has(id) || isThere(id));
   }
 
-  // What may happen: the actions of schedules (chaos-schedules.ts).
+  // The actions that a schedule can choose from (chaos-schedules.ts).
 
   /** Delivers a stale snapshot that no replica is waiting for. */
   lateSnapshot(id: number): void {

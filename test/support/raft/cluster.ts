@@ -1,7 +1,6 @@
 /**
- * Several replicas of the core around an in-memory network, with disks that keep what was persisted apart from what
- * was only handed out. Nothing happens by itself: a test takes Readys, persists them and delivers messages in the
- * order it likes.
+ * Several consensus cores on an in-memory network, with disks that keep durable data separate from pending writes.
+ * Nothing happens automatically. The test takes Readys, persists them and delivers messages in any order.
  */
 import { createRaft, EntryKind, NO_CONFIGURATION } from '../../../src/raft/index.js';
 import type {
@@ -24,22 +23,22 @@ export interface ReplicaDisk {
   configurationIndex: number;
   truncatedIndex: number;
   truncatedTerm: number;
-  /** (truncatedIndex, lastIndex]. */
+  /** The entries in the range (truncatedIndex, lastIndex]. */
   entries: Entry[];
-  /** Applied entries up to a point: the replica's checkpoint. */
+  /** The replica's checkpoint, which is a prefix of its applied entries. */
   checkpoint: Entry[];
 }
 
 export class TestReplica {
   raft: Raft | null;
-  /** Readys not durable yet, in order. */
+  /** Readys that aren't durable yet, in order. */
   unsaved: Ready[] = [];
-  /** Readys wait in `unsaved` until `persist` is called. */
+  /** If true, Readys wait in `unsaved` until `persist` is called. */
   slow = false;
   /** The state machine: every entry applied, in order. */
   applied: Entry[];
   reads: ReadOutcome[] = [];
-  /** Fetches are left unanswered. */
+  /** If true, fetches get no response until `releaseFetches` is called. */
   holdFetches = false;
   heldFetches: { id: number; lo: number; hi: number }[] = [];
   snapshotsWanted: number[] = [];
@@ -89,18 +88,18 @@ export class TestReplica {
 
 export interface ClusterHooks {
   onReady?(replica: TestReplica, ready: Ready): void;
-  /** Before what waited for it is sent. */
+  /** Called when a Ready is durable, before the messages that waited for it are sent. */
   onPersisted?(replica: TestReplica, ready: Ready): void;
   onApply?(replica: TestReplica, entry: Entry): void;
 }
 
 export class RaftCluster {
   readonly replicas = new Map<number, TestReplica>();
-  /** In flight, oldest first. */
+  /** The messages in flight, oldest first. */
   network: Message[] = [];
   /** "1>2": messages from 1 to 2 are lost. */
   readonly cuts = new Set<string>();
-  /** State by snapshot index: equal everywhere, since it is committed. */
+  /** The state at each snapshot index. It is committed, so it is the same on all replicas. */
   private readonly snapshots = new Map<number, Entry[]>();
 
   constructor(
@@ -113,7 +112,7 @@ export class RaftCluster {
     for (const id of ids) this.create(id, { configuration, ...disks.get(id) });
   }
 
-  /** A fresh replica that knows of nobody, unless its disk says otherwise. */
+  /** Creates a replica that knows no members, unless `disk` provides a configuration. */
   create(id: number, disk: Partial<ReplicaDisk> = {}): TestReplica {
     const whole: ReplicaDisk = {
       hardState: { term: 0, vote: 0, commit: 0 },
@@ -152,7 +151,7 @@ export class RaftCluster {
     return leader;
   }
 
-  /** Takes one Ready and does what it asks for; persisting waits on a slow replica. */
+  /** Takes one Ready and processes it. On a slow replica, persisting it is deferred. */
   take(id: number): Ready {
     const replica = this.at(id);
     const raft = replica.live;
@@ -187,7 +186,7 @@ export class RaftCluster {
     }
   }
 
-  /** Power is cut. Of the Readys that wait for the disk the first `saved` made it there, unknown to the core. */
+  /** Simulates a power loss. The first `saved` pending Readys reach the disk, but the core is never notified. */
   crash(id: number, saved = 0): void {
     const replica = this.at(id);
     for (const ready of replica.unsaved.slice(0, saved)) {
@@ -205,7 +204,7 @@ export class RaftCluster {
     return true;
   }
 
-  /** Takes Readys and delivers until nothing moves. */
+  /** Takes Readys and delivers messages until there is nothing left to do. */
   settle(): void {
     for (let round = 0; round < 10_000; round++) {
       let moved = false;
@@ -227,7 +226,7 @@ export class RaftCluster {
     for (let i = 0; i < count; i++) this.raft(id).tick(true);
   }
 
-  /** Ticks everybody that is up, and lets the messages of each tick arrive. */
+  /** Ticks every running replica, and delivers the messages after each tick. */
   run(ticks: number): void {
     for (let i = 0; i < ticks; i++) {
       for (const { raft } of this.replicas.values()) raft?.tick(true);
@@ -278,7 +277,7 @@ export class RaftCluster {
     return state;
   }
 
-  /** Answers the fetches held back on a replica. */
+  /** Responds to a replica's held fetches. */
   releaseFetches(id: number): void {
     const replica = this.at(id);
     const held = replica.heldFetches;
@@ -289,7 +288,7 @@ export class RaftCluster {
   private readLog(replica: TestReplica, lo: number, hi: number): Entry[] | null {
     if (lo <= replica.disk.truncatedIndex) return null;
     const entries = replica.disk.entries.filter((entry) => entry.index >= lo && entry.index < hi);
-    // The store may answer with fewer than were asked for.
+    // The store may return fewer entries than were requested.
     return entries.slice(0, 3);
   }
 

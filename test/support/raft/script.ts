@@ -1,14 +1,14 @@
 /**
- * The language of `test/data/raft/*.txt`: commands to a cluster of replicas, answered by what happened.
+ * The language of `test/data/raft/*.txt`: commands for a cluster of replicas, which print what happened.
  *
  *   cluster 3 [prevote] [check-quorum] [learners=4] [heartbeat=2] [tail=…] [window=…] [append=…] [uncommitted=…]
  *   load ID terms=1,1,2 [term=3] [commit=2]      before `cluster`: the log that the replica starts with
  *   campaign ID | tick ID [COUNT] [undecided] | propose ID TEXT… | read ID CONTEXT | transfer ID TO
  *   change ID [+ID…] [^ID…] [vID…] [-ID…] [on=V]  add learners, promote, demote, remove; expecting version V
- *   create ID                                    a fresh replica that knows of nobody
+ *   create ID                                    a new replica that knows no members
  *   ready ID                                     takes one Ready and prints it
- *   deliver [ID…]                                delivers what is in flight (to these)
- *   settle [ID…]                                 Readys and deliveries (of these) until nothing moves
+ *   deliver [ID…]                                delivers what is in flight (to these replicas)
+ *   settle [ID…]                                 takes Readys and delivers until (these) replicas are idle
  *   drop [FROM>TO [last]] | cut A B | heal | isolate ID messages in flight are lost; links fail and come back
  *   slow ID | persist ID [COUNT] | fast ID       the disk
  *   crash ID | start ID | compact ID INDEX | stream FROM TO [fail] | unreachable ID TO
@@ -22,7 +22,7 @@ import { makeConfiguration, makeEntries } from './builders.js';
 import { RaftCluster } from './cluster.js';
 import type { ReplicaDisk } from './cluster.js';
 
-/** Settling a handful of replicas takes far fewer rounds. */
+/** An upper bound. A handful of replicas settle in far fewer rounds. */
 const SETTLE_ROUNDS_MAX = 200;
 
 export class RaftScript {
@@ -143,7 +143,7 @@ export class RaftScript {
     const term = Number(named.get('term') ?? terms.at(-1) ?? 0);
     const commit = Number(named.get('commit') ?? 0);
     const entries = makeEntries(terms);
-    // What is committed is applied: nobody campaigns before that.
+    // Treat committed entries as applied, because a replica doesn't campaign until they are.
     const checkpoint = entries.slice(0, commit);
     this.disks.set(Number(args[0]), { entries, checkpoint, hardState: { term, vote: 0, commit } });
     return '';

@@ -1,4 +1,4 @@
-/** Integration tests run what is built, so it is built first when the sources are newer. */
+/** Integration tests run the build output, so this rebuilds it first if the sources are newer. */
 import { spawnSync } from 'node:child_process';
 
 export function setup(): void {

@@ -12,7 +12,10 @@ import { pathToFileURL } from 'node:url';
 import { build, type Plugin as EsbuildPlugin } from 'esbuild';
 import type { Plugin } from 'vitest/config';
 
-/** Not in node_modules, whose frames are left out of stack traces. The build deletes folders with this prefix that were left behind. */
+/**
+ * Bundles aren't in node_modules, because stack traces omit frames from there. The build deletes leftover folders with
+ * this prefix.
+ */
 const FOLDER_PREFIX = path.resolve('dist', '.building-tests-');
 
 /** Gives each module the `import.meta` of its source file. */
@@ -28,7 +31,10 @@ const ownImportMeta: EsbuildPlugin = {
   },
 };
 
-/** Returns the bundle of each file, or nothing if one of them doesn't compile: Vitest then reports that file and runs the others. */
+/**
+ * Returns each file's bundle. If any file doesn't compile, returns no bundles, so that Vitest reports that file and
+ * runs the others.
+ */
 async function bundle(files: readonly string[]): Promise<ReadonlyMap<string, string>> {
   mkdirSync(path.dirname(FOLDER_PREFIX), { recursive: true });
   const outdir = mkdtempSync(FOLDER_PREFIX);
@@ -75,7 +81,7 @@ export function bundledTests(): Plugin {
   };
 }
 
-/** Replaces the positions in bundles that a stack trace has with those in the sources. */
+/** Maps the bundle positions in a stack trace to source positions. */
 export function withSourcePositions(stack: string): string {
   const position = /file:\/\/(\S+\/\.building-tests-\S+\.js):(\d+):(\d+)/g;
   return stack.replace(position, (whole, file: string, line: string, column: string) => {

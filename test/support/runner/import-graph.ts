@@ -3,7 +3,9 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
 
-/** Names of modules that the file loads: `import`, `export … from`, and what `import()` loads later. */
+/**
+ * The modules that the file loads with `import` or `export … from`, and with dynamic `import()` if `withLater` is set.
+ */
 function loadedBy(file: string, withLater: boolean): string[] {
   const text = readFileSync(file, 'utf8');
   const later = withLater ? [...text.matchAll(/\bimport\(\s*['"]([^'"]+)/g)] : [];
@@ -21,12 +23,12 @@ function loadedBy(file: string, withLater: boolean): string[] {
 }
 
 /**
- * Every file that loading `root` loads, and every package by its name; Node's own modules are left out. Without `withLater`
- * only what has to be there before its first line runs.
+ * Returns every file and package name that `root` loads, except for Node.js built-in modules. If `withLater` is false,
+ * dynamic imports are omitted.
  */
 export function graphOf(root: string, withLater = true): Set<string> {
   const found = new Set([root]);
-  // A set that grows while it is walked: what is added is visited too.
+  // Iterating over a set also visits the elements that are added during the iteration.
   for (const file of found) {
     if (!file.endsWith('.ts')) continue;
     for (const name of loadedBy(file, withLater)) {

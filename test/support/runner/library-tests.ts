@@ -13,7 +13,10 @@ const FOLDERS = [
   ...(process.env['REDIS_URL'] === undefined ? ['libraries/adapters'] : []),
 ];
 
-/** The files of the tests, as patterns. Without the packages, it is one test that says what it needs. */
+/**
+ * Glob patterns for the test files. If the packages aren't installed, this is a single test that reports what is
+ * missing.
+ */
 export const LIBRARY_TESTS: readonly string[] = areInstalled
   ? FOLDERS.map((folder) => `test/${folder}/*.test.mjs`)
   : ['test/libraries/not-installed.ts'];

@@ -15,7 +15,7 @@ export const SIM_TESTS = IS_SHORT
     ]
   : ['test/sim/**/*.test.ts'];
 
-/** A short run has one file for each way into a cluster, and one that kills nodes. */
+/** A short run has one test file for each way to access a cluster, and one that kills nodes. */
 export const INTEGRATION_TESTS = IS_SHORT
   ? [
       'test/integration/{http/http-api,clients/grpc,clients/redis-cluster,embedding/embedded,nodes/cluster}.test.ts',
@@ -24,7 +24,7 @@ export const INTEGRATION_TESTS = IS_SHORT
 
 const SHORT_PART = 1 / 4;
 
-/** How many seeds or rounds a test plays in this run: `usual` in CI, and `long` at night. */
+/** How many seeds or rounds a test runs: `usual` in CI, and `long` in the nightly run. */
 export function seedsToPlay(usual: number, long = usual): number {
   if (IS_SHORT) return Math.ceil(usual * SHORT_PART);
   return LENGTH === 'long' ? long : usual;
