@@ -1,6 +1,6 @@
 /**
- * A cluster of any size for the real balancer, planner and meta group, without Raft or data. A test gives each slot a load and a
- * size. Reports have the errors of the key sampler, and plans take a minute.
+ * Models a cluster of any size for the real balancer, planner and meta group, without Raft or data. A test gives each
+ * slot a load and a size. Load reports include the key sampler's sampling error, and each plan takes a minute.
  */
 import {
   hasSlots,
@@ -37,7 +37,7 @@ import { quietLogger } from '../../support/loop/world.js';
 
 export const MINUTE_MS = 60_000;
 const STEP_MS = 10_000;
-/** What a node's sampler draws in one step. */
+/** The number of samples that a node takes in one step. */
 const SAMPLES_PER_STEP = 960;
 
 export interface ModelOptions {
@@ -82,7 +82,7 @@ export class LoadModel {
   nowMs = 0;
   /** The balancer's events. */
   readonly decisions: string[] = [];
-  /** Changes of shards by the count-based planner. */
+  /** The number of shard changes made by the count-based planner. */
   plannerChanges = 0;
   links: LinkedKeys[] = [];
   memoryProblem: string | null = null;
@@ -104,7 +104,7 @@ export class LoadModel {
     });
     this.prng = new Prng(seed);
     this.state = planGenesis({ clusterId: 'model', instances, shards, replicas });
-    // A test of moves keeps its shards, unless it asks for splits.
+    // Tests of moves keep the same shards, unless they enable splits.
     for (const [name, value] of Object.entries({ 'shards.autoSplit': 'off', ...settings }))
       this.apply(encodeSetting(name, value));
     this.balancer = this.createBalancer();
@@ -165,7 +165,7 @@ export class LoadModel {
       this.sweep();
       this.led = new Map(this.state.nodes.map(({ id }) => [id, []]));
       for (const shard of this.shards) this.led.get(this.leaderOf(shard))?.push(shard);
-      // The first poll asks, and the second decides.
+      // The first poll requests reports, and the second makes decisions.
       this.balancer.poll(this.nowMs);
       this.balancer.poll(this.nowMs);
     }

@@ -119,7 +119,7 @@ function aged(answer: OperationAnswer): OperationAnswer {
   return { ...copy(answer), version: Math.max(0, answer.version - 1) };
 }
 
-/** An answer's fields are getters of a reader: spreading it would lose them. */
+/** A response's fields are getters on a reader, so spreading the object would lose them. */
 function copy(answer: OperationAnswer): OperationAnswer {
   const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs } = answer;
   return { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs };

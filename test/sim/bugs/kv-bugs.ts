@@ -36,7 +36,7 @@ export const KV_BUG_FAULTS: Readonly<Record<KvBug, readonly FaultKind[]>> = {
   misplace_elements: ['crash'],
 };
 
-/** The clients that can see the bug, if most runs don't have them. */
+/** Enables the clients that can detect the bug, if most runs don't include them. */
 export function swarmFor(bug: KvBug): Partial<Swarm> {
   return bug === 'misplace_elements' ? { hasCollections: true, memory: null } : {};
 }
@@ -77,7 +77,7 @@ export function brokenKv(bug: KvBug, options: KvOptions): Kv {
   return kv;
 }
 
-/** Appends the command `bytes[start, end)`, changed. */
+/** Appends a modified copy of the command in `bytes[start, end)`. */
 type ChangeCommand = (w: ByteWriter, bytes: Uint8Array, start: number, end: number) => void;
 
 function appendWithoutItsSession(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
@@ -90,7 +90,7 @@ function appendForFirstDatabase(w: ByteWriter, bytes: Uint8Array, start: number,
   if (end - start >= 4 && isWriteOp(bytes[start] as number)) putDatabase(w.buffer, 0, 0);
 }
 
-/** The same entry, each of its commands changed. */
+/** Returns a copy of the entry with `change` applied to each command. */
 function changeCommands(data: Uint8Array, change: ChangeCommand): Uint8Array {
   if (data.length === 0) return data;
   const reader = new ByteReader(data);

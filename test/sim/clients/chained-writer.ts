@@ -1,6 +1,6 @@
 /**
- * Writes its own keys with `SET key value GET`, one command at a time. Every value is unique and every reply shows the value before,
- * so each acknowledged write is checked by the next one, and none is hidden by being overwritten.
+ * Writes its own keys with `SET key value GET`, one command at a time. Every value is unique and every reply contains
+ * the previous value, so each acknowledged write is verified by the next one, and overwriting can't hide a lost write.
  */
 import assert from 'node:assert/strict';
 
@@ -24,7 +24,7 @@ export class ChainedWriter {
   private sent = 0;
   /** The last value of each key that was acknowledged or read. */
   private readonly known = new Map<string, string | null>();
-  /** Writes without an answer, which may take effect at any time, once. */
+  /** Writes that got no reply. Each may take effect at any time, but only once. */
   private readonly unknown = new Map<string, string>();
   private connection: { readonly owner: Owner; readonly stream: ByteStream } | null = null;
 

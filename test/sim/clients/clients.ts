@@ -49,7 +49,7 @@ interface Lane {
   client: number;
   /** A request is in flight. */
   busy: boolean;
-  /** Cancels the timer of a lane that thinks. */
+  /** Cancels a thinking lane's timer. */
   stopThinking: (() => void) | null;
 }
 
@@ -63,7 +63,7 @@ export class SimConnection {
   readonly owner: Owner;
   private readonly workload: Workload;
   private readonly lanes: Lane[] = [];
-  /** Null for a SELECT, which the history doesn't have. */
+  /** Null for a SELECT, which isn't recorded in the history. */
   private readonly pending: (Pending | null)[] = [];
   /** The database that the connection has selected. */
   private database = 0;
@@ -128,7 +128,7 @@ export class SimConnection {
   private runScript(requests: readonly Request[]): void {
     this.isScripted = true;
     this.script = [...requests].reverse();
-    // A connection that was lost after `stop` was not opened again.
+    // Reconnect, because a connection that was lost after `stop` wasn't reopened.
     this.connect();
     this.wake();
   }

@@ -22,7 +22,7 @@ const DATABASE = '6';
 const REPLY_TIMEOUT_MS = 4_000;
 const THINK_MS_MAX = 15;
 const AFTER_FAILURE_MS = 120;
-/** Nothing was applied. */
+/** Errors that guarantee that nothing was applied. */
 const REFUSED =
   /^((TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT) |ERR the request exceeded its|ERR .*on purpose)/;
 const CALL = 'return redis.call(unpack(ARGV))';
@@ -68,7 +68,7 @@ interface Scan {
 
 interface Request {
   readonly commands: readonly Words[];
-  /** Gets a reply for each command; null for one that was refused inside a transaction. */
+  /** Receives each command's reply, or null for a command that was rejected inside a transaction. */
   readonly onReplies: (replies: readonly ({ value: Reply } | null)[]) => void;
   readonly form: 'alone' | 'transaction' | 'script' | 'failing script';
 }
@@ -81,7 +81,7 @@ export class SimCollectionClient {
   /** Null until the stream's group is created. */
   private keys: KeySet | null = null;
   private keySetCount = 0;
-  /** Those that have not been read at the end. */
+  /** The key sets that still need their final read. */
   private readonly unchecked: KeySet[] = [];
   private scan: Scan | null = null;
   private request: Request | null = null;
@@ -249,14 +249,14 @@ export class SimCollectionClient {
 
   private lastRead(keys: KeySet): Request {
     const { model, inDoubt } = keys;
-    // What the server would have chosen is not known.
+    // For these commands, the server makes a choice that the model can't predict.
     const isOpen = ([name = '']: Words): boolean =>
       inDoubt.some(([other = '']) => /^(SPOP|XADD)$/.test(other) && other[0] === name[0]);
     const commands = this.usable(READS_ALL)
       .map((text) => this.wordsOf(text, keys))
       .filter((words) => !isOpen(words));
     const onReplies: Request['onReplies'] = (replies) => {
-      // Each command of a transaction may have been refused for lack of memory.
+      // Any command in a transaction may have been rejected because memory was full.
       const differences = Array.from({ length: 2 ** inDoubt.length }, (_, applied) => {
         const possible = model.clone();
         for (const [i, words] of inDoubt.entries()) if (applied & (1 << i)) possible.run(words);
@@ -299,7 +299,7 @@ function plain(reply: RespReply): Reply {
   return reply.kind === 'int' ? reply.value : reply.text;
 }
 
-/** Runs the command in the model. Returns null if that has the same reply. */
+/** Runs the command in the model. Returns null if the model's reply is the same. */
 function differenceOf(model: CollectionModel, words: Words, actual: Reply): string | null {
   // A script turns a null array into null.
   const [expected = '', found = ''] = [model.run(words, actual), actual].map((reply) =>

@@ -1,12 +1,12 @@
-/** What Redis replies to commands on the five types, computed in the simplest way: with arrays, Maps and Sets. */
+/** Computes Redis' replies to commands on the five collection types in the simplest way, with arrays, Maps and Sets. */
 
-/** A reply in RESP2. A null array is an empty one. */
+/** A RESP2 reply. A null array is represented as an empty array. */
 export type Reply = string | number | null | readonly Reply[];
 
 interface Stream {
   entries: [id: string, fields: string[]][];
   lastId: string;
-  /** Of its one group: the last id that was delivered, and the consumers of the pending entries. */
+  /** The state of the stream's only group: the last delivered id, and the consumers of the pending entries. */
   deliveredId: string;
   pending: Map<string, string>;
 }
@@ -53,7 +53,10 @@ export class CollectionModel {
     return [...((this.values.get(key) as Map<string, unknown> | undefined)?.keys() ?? [])];
   }
 
-  /** Runs a command and returns its reply. `actual` is the server's, for what the server may choose; that is checked too. */
+  /**
+   * Runs a command and returns its reply. Where the server may choose, the model validates and adopts the server's
+   * reply, `actual`.
+   */
   run(words: readonly string[], actual: Reply = null): Reply {
     const [name = '', key = '', ...args] = words;
     if (name === 'DEL' || name === 'COPY') {

@@ -21,7 +21,7 @@ const THINK_MS_MAX = 250;
 /** Longer than a node's request timeout. */
 const REPLY_TIMEOUT_MS = 4_000;
 const RECONNECT_CHANCE = 0.1;
-/** Nothing was applied. */
+/** Errors that guarantee that nothing was applied. */
 const REFUSED = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|NOSCRIPT) /;
 
 interface SentRequest extends HostileRequest {
@@ -92,7 +92,7 @@ export class SimHostileClient {
     this.isStopped = true;
   }
 
-  /** Unanswered increments remain possible. */
+  /** Increments that got no reply may still be applied. */
   private reconnect(): void {
     const { stream } = this;
     this.stream = null;

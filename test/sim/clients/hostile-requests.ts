@@ -26,13 +26,14 @@ export interface HostileRequest {
   readonly name: string;
   readonly commands: readonly Command[];
   /**
-   * `increment` and `read`: the last reply begins with the first counter, and ends with the second counter, the bits set in
-   * the large value, and whether the poison key exists. A pattern: the request must fail with such an error.
+   * For `increment` and `read`, the last reply begins with the first counter. It ends with the second counter, the bits
+   * set in the large value, and whether the poison key exists. For a pattern, the request must fail with a matching
+   * error.
    */
   readonly expected: 'increment' | 'read' | RegExp;
 }
 
-/** `spansShards`: the second counter has another hash tag than the other keys. */
+/** With `spansShards`, the second counter has a different hash tag from the other keys. */
 export function keySet(number: number, spansShards: boolean): KeySet {
   const tag = `{hostile${number}}`;
   return {

@@ -1,9 +1,10 @@
 /**
- * A simulated client that checks commands on a whole database: DBSIZE, KEYS, SCAN and FLUSHDB must neither miss a key nor see
- * one twice, in whichever shard it is, and nothing that was deleted may come back.
+ * A simulated client that checks commands on a whole database. DBSIZE, KEYS, SCAN and FLUSHDB must neither miss a key
+ * nor see it twice, regardless of its shard, and deleted keys must not reappear.
  *
- * It has databases of its own, sends one command at a time, and writes each key once. A command whose outcome is unknown may
- * still be applied at any time. Such a SET leaves its key in doubt forever, and after such a FLUSHDB the client changes the database.
+ * The client has its own databases, sends one command at a time, and writes each key once. A command whose outcome is
+ * unknown may still be applied at any time. Such a SET leaves its key in doubt forever, and after such a FLUSHDB the
+ * client switches databases.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -32,7 +33,7 @@ export class KeyspaceViolation extends Error {
 interface Request {
   readonly words: readonly string[];
   readonly onReply: (reply: RespReply) => void;
-  /** `isFinal`: whatever the command did, it does nothing more. */
+  /** `isFinal` is true if the command can have no further effect. */
   readonly onFailure?: (isFinal: boolean) => void;
 }
 
@@ -48,9 +49,9 @@ export class SimKeyspaceClient {
   private selected = 0;
   private written = 0;
   private readonly present = new Set<string>();
-  /** These may exist, until the next flush. */
+  /** Keys that may exist until the next flush. */
   private readonly possible = new Set<string>();
-  /** These may appear at any time. */
+  /** Keys that may appear at any time. */
   private readonly pending = new Set<string>();
   private scan: { cursor: string; readonly missing: Set<string> } | null = null;
 

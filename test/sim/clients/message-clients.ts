@@ -85,7 +85,7 @@ export class NumberSubscriber {
 /** Sends a command with the next number each time, at a steady pace, and remembers when each was acknowledged. */
 export class NumberSender {
   sent = 0;
-  /** The highest number that was acknowledged before a moment: by key, in the order of time. */
+  /** The acknowledged numbers by key, in chronological order, for finding the highest one before a given time. */
   readonly acknowledged: {
     readonly words: readonly string[];
     readonly number: number;

@@ -1,4 +1,4 @@
-/** Sends commands while simulated time passes, and returns the answers as redis-cli shows them. */
+/** Sends commands while simulated time passes, and returns the replies as redis-cli shows them. */
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Machine } from '../world/cluster.js';
@@ -9,7 +9,7 @@ export function askRedis(world: PlainWorld, via: Machine, words: readonly string
   return sendRedis(world, via, [words])()[0] as string;
 }
 
-/** Sends commands over one new connection. The returned function waits for their answers. */
+/** Sends commands over one new connection. The returned function waits for their replies. */
 export function sendRedis(
   world: PlainWorld,
   via: Machine,
@@ -19,7 +19,7 @@ export function sendRedis(
   return () => replies().map(show);
 }
 
-/** The same, with the replies as they were parsed. */
+/** Like `sendRedis`, but returns the parsed replies. */
 export function sendForReplies(
   world: PlainWorld,
   via: Machine,

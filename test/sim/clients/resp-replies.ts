@@ -9,7 +9,7 @@ export type RespReply =
   /** null: the nil reply. */
   | { readonly kind: 'bulk'; readonly text: string | null }
   | { readonly kind: 'array'; readonly items: readonly RespReply[] }
-  /** A message that answers no command (RESP3). */
+  /** A RESP3 push message, which isn't a reply to any command. */
   | { readonly kind: 'push'; readonly items: readonly RespReply[] };
 
 interface Parsed {

@@ -1,6 +1,7 @@
 /**
- * A simulated client that changes rules by key prefix, and writes more keys than they allow. It reads no replies: replicas
- * are compared by their hashes, and with their items (checks/rule-usage.ts). The other clients must notice nothing of it.
+ * A simulated client that changes prefix rules, and writes more keys than the rules allow. It ignores replies. Instead,
+ * the run compares the replicas' hashes and checks each rule's usage (checks/rule-usage.ts). The other clients must be
+ * unaffected.
  */
 import { must, type Prng } from '../../../src/base/index.js';
 import type { SimCluster } from '../world/cluster.js';
@@ -9,7 +10,7 @@ import type { ClientWorld } from './clients.js';
 import { encodeRequest } from './resp-replies.js';
 
 const PREFIXES = ['ruled:', 'ruled:a', 'ruled:{b}'];
-/** The empty one removes the rule. */
+/** The empty string removes the rule. */
 const RULES = [
   '',
   'max-memory=1kb',
@@ -34,7 +35,10 @@ export function isRuledKey(key: string): boolean {
   return key.startsWith('ruled:');
 }
 
-/** Gives all keys a rule with a cold tier. Poll the result: it says what is missing, and null when all replicas have the rule. */
+/**
+ * Sets a cold tier rule for all keys. The returned function describes what is missing, or returns null once all
+ * replicas have the rule.
+ */
 export function startTier(cluster: SimCluster, value: string): () => string | null {
   let mustAsk = true;
   let problem = 'the cold tier is not in force';
@@ -69,7 +73,7 @@ export class SimRuleClient {
     this.owner = world.loop.owner();
   }
 
-  /** Sends a burst of commands over a new connection, again and again. */
+  /** Repeatedly sends a burst of commands over a new connection. */
   start(): void {
     const { world, prng, owner } = this;
     if (prng.chance(RULE_CHANCE)) this.changeRule();

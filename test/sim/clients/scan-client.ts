@@ -1,9 +1,10 @@
 /**
- * A simulated client that walks the keyspace with SCAN again and again while leaders change and the table grows (E122).
+ * A simulated client that repeatedly iterates over the keyspace with SCAN while leaders change and the table grows
+ * (E122).
  *
- * It keeps keys of its own that nobody deletes. Every key whose SET was acknowledged before a walk began must be
- * returned by that walk, whatever happens meanwhile; a page that fails is asked for again with the same cursor, through
- * any node. Between pages it adds further keys, up to a limit.
+ * It has its own keys, which are never deleted. An iteration must return every key whose SET was acknowledged before it
+ * began, regardless of faults. A failed page is retried with the same cursor, through any node. Between pages, the
+ * client adds more keys, up to a limit.
  */
 import { must, type Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -28,9 +29,9 @@ export class ScanViolation extends Error {
 
 export class SimScanner {
   readonly owner: Owner;
-  /** Walks from cursor 0 to cursor 0. */
+  /** The number of complete iterations, from cursor 0 back to cursor 0. */
   walks = 0;
-  /** Of these, how many saw a leader elected in between. */
+  /** How many of those iterations spanned a leader election. */
   walksAcrossElections = 0;
   private stream: ByteStream | null = null;
   private replies = new RespReplies();
@@ -38,7 +39,7 @@ export class SimScanner {
   private generation = 0;
   private request: readonly string[] | null = null;
   private stopped = false;
-  /** Keys that stay: their SETs were acknowledged. */
+  /** Keys whose SETs were acknowledged, and which must therefore exist. */
   private readonly staying: string[] = [];
   private isWalking = false;
   private cursor = '0';

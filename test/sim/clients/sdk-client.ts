@@ -141,7 +141,7 @@ export class SimSdkClient {
   }
 
   start(): void {
-    // Not waiting for the map: calls made before it is known must wait for it.
+    // Don't wait for the shard map, so that the engine has to queue calls until the map is known.
     this.engine.start(() => undefined);
     for (const lane of this.lanes) this.think(lane, this.prng.below(20));
     this.maybeRestartLater();

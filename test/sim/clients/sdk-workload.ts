@@ -70,7 +70,7 @@ export interface SdkOutput {
 
 export class SdkWorkload {
   private count = 0;
-  /** The version of each key that the client knew last; 0: absent. */
+  /** The last version of each key that the client saw, or 0 if the key was absent. */
   private readonly versions = new Map<string, number>();
 
   constructor(private readonly prng: Prng) {}

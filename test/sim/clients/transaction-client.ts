@@ -1,12 +1,12 @@
 /**
- * A simulated client of transactions. Several of them share a few keys of one shard, on which these rules hold:
+ * A simulated client that sends transactions. Several clients share a few keys in one shard, with these invariants:
  *
- * - A pair of counters, both incremented by one in each transaction. Nobody may ever see different values.
- * - A register and a counter: a client watches and reads the register, and then in one transaction writes a value that
- *   is larger by one, and increments the counter. Both stay equal only if WATCH lets no change through.
+ * - Each transaction increments both counters of a pair by one. No client may ever see them differ.
+ * - A client watches and reads a register. In one transaction, it then writes the next value and increments a counter.
+ *   The register and the counter stay equal only if WATCH detects every change.
  *
- * Every counter is at least the number of increments that were acknowledged, and at most the number of those that may
- * have been applied. So a lost, a half and a repeated transaction are all noticed.
+ * Every counter is at least the number of acknowledged increments, and at most the number that may have been applied.
+ * Lost, partial and repeated transactions are therefore all detected.
  */
 import { must, type Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -24,7 +24,7 @@ const AFTER_FAILURE_MS = 120;
 const DEFINITE =
   /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|ERR '[a-z]+' is not available until) ?/;
 
-/** Whether a key belongs to these clients, or to those across shards (transactions/). */
+/** Whether a key belongs to these clients or to the cross-shard clients (transactions/). */
 export function isTransactionKey(key: string): boolean {
   return key.startsWith('{transactions}') || key.startsWith('tx:');
 }
@@ -44,7 +44,7 @@ export class Increments {
 export class TransactionTally {
   readonly pair = new Increments();
   readonly watched = new Increments();
-  /** Transactions that a change of a watched key aborted. */
+  /** The number of transactions that were aborted because a watched key changed. */
   aborted = 0;
 }
 
@@ -57,7 +57,7 @@ export class SimTransactionClient {
   /** Incremented for each connection, so that data from older streams is ignored. */
   private generation = 0;
   private step: Step = 'read';
-  /** Replies that the present step still waits for, and those that it has. */
+  /** The number of replies that the current step still needs, and the replies received so far. */
   private missing = 0;
   private replies: RespReply[] = [];
   /** Acknowledged increments of the pair when the present step began. */
@@ -188,7 +188,7 @@ export class SimTransactionClient {
     return true;
   }
 
-  /** Takes the reply to EXEC. Returns false when the transaction failed. */
+  /** Handles the reply to EXEC. Returns false if the transaction failed. */
   private takeExecuted(reply: RespReply): boolean {
     const { step, tally, isWatching } = this;
     this.isWatching = false;

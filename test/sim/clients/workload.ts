@@ -14,7 +14,7 @@ import type { RespReply } from './resp-replies.js';
 export interface Request {
   readonly op: HistoryOp;
   readonly database: number;
-  /** As the history names it (`nameOf`); `parts` has the key itself. */
+  /** The key's name in the history (`nameOf`). `parts` contains the actual key. */
   readonly key: string;
   readonly value: HistoryValue;
   readonly ttlMs: number;
@@ -42,7 +42,7 @@ export const PROBES: readonly string[] = slotRanges(16).map(({ firstSlot, lastSl
 /** Now and then a value is padded, so that batches, messages and checkpoints differ in size. */
 export const PADDING_BYTES_MAX = 1500;
 
-/** Requests that are made by a script. */
+/** The fraction of requests that are sent as scripts. */
 const SCRIPT_CHANCE = 0.15;
 
 /** The share of requests for a database other than 0, with the same key names. */
@@ -111,7 +111,7 @@ export class Workload {
     return request.ttlMs % 3 === 0 ? this.untilTimeOfDay(request) : request;
   }
 
-  /** The same with PXAT instead of PX. */
+  /** Converts a request to use PXAT instead of PX. */
   private untilTimeOfDay(request: Request): Request {
     const endMs = Math.round(this.wallMs() + request.ttlMs);
     return { ...request, parts: [...request.parts.slice(0, -2), 'PXAT', String(endMs)] };

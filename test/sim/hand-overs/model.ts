@@ -1,12 +1,13 @@
 /**
  * A small model of the hand-over protocol (docs/decisions/0110-hand-over.md), and a search of all its states.
  *
- * Two shards hand one key back and forth. A group is one state machine, since Raft is checked elsewhere. Each attempt has its
- * own coordinator, which goes on after it was deposed. A request that was sent once can arrive at any later time, any number
- * of times, and any reply can be lost. The client's map is arbitrarily stale: it writes to either shard.
+ * Two shards hand one key back and forth. A group is one state machine, since Raft is checked elsewhere. Each attempt
+ * has its own coordinator, which keeps running after it is deposed. A request that was sent once can arrive at any
+ * later time, any number of times, and any reply can be lost. The client's map is arbitrarily stale, so it may write to
+ * either shard.
  *
- * The model leaves out the comparison of counts and versions before the commit. With one key it would hide every mistake in
- * the copy, and the protocol must be correct without it.
+ * The model omits the comparison of counts and versions before the commit. With only one key, that comparison would
+ * hide every mistake in the copy, and the protocol must be correct without it.
  */
 import { searchStates, type SearchResult } from '../checks/state-search.js';
 
@@ -63,7 +64,7 @@ interface Batch {
   readonly lastVersion: number;
 }
 
-/** In a leader's memory. */
+/** Exists only in a leader's memory. */
 interface Cursor {
   readonly number: number;
   readonly batch: Batch;
@@ -82,7 +83,7 @@ interface Shard {
   readonly cursor: Cursor | null;
 }
 
-/** Everything that a coordinator has sent follows from this. */
+/** Determines every request that the attempt's coordinator has sent. */
 interface Attempt {
   readonly epoch: number;
   readonly batches: readonly Batch[];
@@ -247,7 +248,7 @@ class Model {
       emit(`${name} applies epoch ${epoch}`, this.forgetFenced(this.setOwnership(state, side, epoch)));
     if (shard.isDropping)
       emit(`${name} drops its strays`, withShard(state, side, { item: ABSENT, isDropping: false }));
-    // Nothing but the cursor is lost with a leader.
+    // A leader change loses only the cursor.
     if (shard.cursor !== null && state.leaderChanges < this.bounds.leaderChanges)
       emit(`${name} gets a new leader`, {
         ...withShard(state, side, { cursor: null }),
@@ -265,8 +266,8 @@ class Model {
   }
 
   /**
-   * Once both shards are past an attempt, its requests are refused forever, so states that differ only in them are equivalent.
-   * That follows from the rules, so nothing is forgotten when one is missing.
+   * Once both shards are past an attempt, its requests are always rejected, so states that differ only in those
+   * requests are equivalent. This depends on the rules, so nothing is forgotten if a rule is disabled.
    */
   private forgetFenced(state: State): State {
     if (this.without !== null) return state;
@@ -292,7 +293,7 @@ class Model {
       if (cursor === null) return;
       emit(`FLUSHDB at ${name}`, write(ABSENT, this.has('flushEndsCursor') ? { cursor: null } : {}));
     } else if (shard.received > 0 && (!shard.isSealed || !this.has('sealTarget'))) {
-      // The target flushes its own keys, which the model doesn't have, and the copy with them.
+      // A flush on the target removes its own keys, which the model omits, and also the copy.
       const isSpoiled = this.has('flushSpoilsCopy');
       emit(`FLUSHDB at ${name}`, withShard(state, side, { item: ABSENT, isSpoiled }));
     }
@@ -339,7 +340,7 @@ class Model {
     }
   }
 
-  /** The replica's cursor after it has answered a read; null if it refuses. */
+  /** The replica's cursor after it has served a read, or null if it rejects the read. */
   private advance(replica: Shard, attempt: Attempt, number: number): Cursor | null {
     const { cursor } = replica;
     const isLast = number === attempt.lastNumber;

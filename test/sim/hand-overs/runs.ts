@@ -1,4 +1,4 @@
-/** Kinds of random run in which hand-overs never stop. `npm run sim -- --hand-overs NAME` plays them. */
+/** Kinds of random run with continuous hand-overs. Run them with `npm run sim -- --hand-overs NAME`. */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 
@@ -20,7 +20,7 @@ const AIMED: readonly FaultKind[] = ['hand_over', 'hand_over', 'strike_hand_over
 export const HAND_OVER_RUNS = {
   /** Nothing else goes wrong, so there are many hand-overs. */
   calm: { faults: ['hand_over'], swarm: { ...BUSY, faultsPerSecond: 10 } },
-  /** Few keys are copied slowly, so clients meet strays, and flush keys that were copied. */
+  /** A few keys are copied slowly, so clients encounter stray keys, and flush keys that were already copied. */
   slow: {
     faults: AIMED,
     swarm: { ...BUSY, hasCollections: false, thinkMsMax: 120, copySpeed: '8kb' },

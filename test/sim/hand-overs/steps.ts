@@ -1,4 +1,4 @@
-/** Where the running hand-over is and who takes part in it, as the simulator sees it before any node does. */
+/** The current hand-over's step and participants, which the simulator sees before any node does. */
 import { hasSlots, META_GROUP, type GroupId } from '../../../src/base/index.js';
 import { openHandOver, type MetaState } from '../../../src/meta/index.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
@@ -75,7 +75,10 @@ export function machinesOf(participant: Participant, cluster: SimCluster, state:
   }
 }
 
-/** What hand-overs have left behind; null if every shard has slots, and every replica has just the keys that the map gives it. */
+/**
+ * Describes what hand-overs have left behind. Returns null if every shard has slots, and every replica has only the
+ * keys that the map assigns to it.
+ */
 export function whatIsLeftOver({ truth: { state }, owners }: SafetyCheckers): string | null {
   if (state === null || owners.isLost) return null;
   if (openHandOver(state) !== undefined) return `a hand-over is open: ${JSON.stringify(openHandOver(state))}`;

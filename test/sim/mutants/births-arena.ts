@@ -115,7 +115,7 @@ class Node {
     const { members, lifecycle } = this;
     switch (prng.below(6)) {
       case 0:
-        // The member here is replaced by another one, or leaves.
+        // The local member is replaced or leaves.
         members.version++;
         members.here = prng.chance(0.5) ? ++members.highestId : 0;
         break;

@@ -1,4 +1,6 @@
-/** Rules of the consensus core, each broken in one place: elections and terms, replication and commit, snapshots. */
+/**
+ * Mutants that each break one rule of the consensus core: elections and terms, replication and commit, or snapshots.
+ */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const ALL: ArenaOptions = { kind: 'core', profile: 'all' };

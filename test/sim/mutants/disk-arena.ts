@@ -1,12 +1,12 @@
 /**
- * The log store alone, against its model, on a disk that crashes and is sometimes damaged. A replica that isn't suspect must have
- * a state that a flush left, no older than the last acknowledged one.
+ * Tests the log store against its model, on a disk that crashes and is sometimes corrupted. A replica that isn't
+ * suspect must have the state from some flush that is no older than the last acknowledged flush.
  */
 import type { Prng } from '../../../src/base/index.js';
 import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/storage/harness.js';
 import { playCrashes, type LogModel } from '../../unit/storage/log-model.js';
 
-/** Longer than the watermark goes without an fsync. */
+/** Longer than the maximum time between the watermark's fsyncs. */
 const WATERMARK_SYNC_MS = 1_100;
 
 export function runDiskArena(seed: number): void {

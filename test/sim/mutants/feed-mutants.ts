@@ -1,4 +1,4 @@
-/** Rules of the change feed, each broken in one place; the readers that every run has must see it. */
+/** Mutants that each break one change feed rule. The feed readers in every run must detect them. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const SNAPSHOTS: ArenaOptions = {

@@ -1,15 +1,15 @@
-/** The rules of a hand-over (docs/decisions/0110-hand-over.md), each broken in one place. */
+/** Mutants that each break one hand-over rule (docs/decisions/0110-hand-over.md). */
 import { HAND_OVER_RUNS } from '../hand-overs/runs.js';
 import type { ArenaOptions, Edit, Mutant } from './mutant.js';
 
-/** Many hand-overs, each with many batches, under clients that hardly rest. */
+/** Many hand-overs, each with many batches, under almost constant client load. */
 const BUSY = {
   kind: 'node',
   faults: HAND_OVER_RUNS.calm.faults,
   swarm: { ...HAND_OVER_RUNS.calm.swarm, nodes: 3, network: 'usual', thinkMsMax: 15, copySpeed: '200kb' },
 } satisfies ArenaOptions;
 
-/** Slow copies, with hardly any client but the one that checks whole databases. */
+/** Slow copies, with few clients other than the one that checks whole databases. */
 const SLOW: ArenaOptions = {
   ...BUSY,
   swarm: {

@@ -17,7 +17,7 @@ export interface HuntOptions {
   readonly arena: ArenaOptions;
   readonly seeds: readonly number[];
   readonly secondsMax: number;
-  /** Play all seeds: for the unbroken copy. */
+  /** Run all seeds. Used for the unmodified source. */
   readonly all?: boolean;
 }
 

@@ -82,7 +82,7 @@ async function main(): Promise<number> {
   return passed ? 0 : 1;
 }
 
-/** A few at a time, in the order of the list. */
+/** Runs the mutants a few at a time, in list order. */
 async function huntAll(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   const waiting = [...options.mutants];

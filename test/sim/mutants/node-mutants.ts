@@ -1,4 +1,4 @@
-/** Rules of a whole node, each broken in one place: the pipeline to disk, replies, reads, time, snapshots, routing. */
+/** Mutants that each break one rule of a complete node: disk writes, replies, reads, time, snapshots or routing. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const ANY: ArenaOptions = { kind: 'node', faults: null };

@@ -1,4 +1,4 @@
-/** Rules of the cold tier, each broken in one place. */
+/** Mutants that each break one cold tier rule. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
 const TIER: Extract<ArenaOptions, { kind: 'node' }> = {
@@ -38,7 +38,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     arena: TIER,
     file: 'src/storage/buffered-cold-store.ts',
     find: '    if (stored === undefined) stored = space.writing?.get(id);\n',
-    // A missing record would end the node before a checker sees an old one.
+    // A missing record would make the node exit before a checker sees a stale record.
     replace: '    if (stored === undefined) stored = this.read(space, id) ?? space.writing?.get(id);\n',
     without: [
       {

@@ -1,6 +1,6 @@
 /**
- * The rules of transactions across shards (docs/decisions/0116-transactions-across-shards.md) and of a backup's cut
- * (docs/decisions/0117-cuts.md), each broken in one place.
+ * Mutants that each break one rule of cross-shard transactions (docs/decisions/0116-transactions-across-shards.md) or
+ * of a backup's cut (docs/decisions/0117-cuts.md).
  */
 import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';

@@ -1,4 +1,4 @@
-/** A copy of the source tree in a temporary folder, with edits: what a mutant runs in. */
+/** Creates an edited copy of the source tree in a temporary folder, for a mutant to run in. */
 import {
   copyFileSync,
   mkdirSync,

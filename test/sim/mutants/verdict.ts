@@ -21,7 +21,7 @@ const SAFETY_RULES: Readonly<Record<string, string>> = {
 };
 const WHAT_SHOWN_MAX = 160;
 
-/** The checker that caught the run, from its failure's text (`run.ts`); null when none did. */
+/** Identifies the checker that caught the run from the failure's text (`run.ts`). Returns null if no checker did. */
 export function judgeNodeRun(failure: string): Catch | null {
   const [, name, text] = /^(\w+): ([^]*)$/.exec(failure) ?? [];
   const what = (text ?? '').split('\n', 1)[0]?.slice(0, WHAT_SHOWN_MAX) ?? '';
@@ -59,7 +59,7 @@ const RULES_BROKEN = [
   'WitnessViolation',
 ];
 
-/** The same for the arenas whose checkers throw a rule. */
+/** Like `judgeNodeRun`, for arenas whose checkers throw an error that names a rule. */
 export function judgeThrown(error: unknown): Catch | null {
   if (!(error instanceof Error)) return null;
   // A scenario's own expectation. The product's assertions are InvariantErrors.

@@ -43,7 +43,10 @@ class Stage {
     return this.world.cluster.status(machine)?.replicas.find(({ group }) => group === GROUP);
   }
 
-  /** Cuts off the old leader and its companions. The rest elects a new leader, which is returned, and writes `new`. */
+  /**
+   * Isolates the old leader and its companions. The other nodes elect a new leader and write `new`. Returns the new
+   * leader.
+   */
   depose(...companions: Machine[]): Machine {
     const { world } = this;
     const minority = [this.oldLeader, ...companions];
@@ -59,7 +62,7 @@ class Stage {
     return leader;
   }
 
-  /** Kills both nodes of the majority, and restarts the one that followed. It then reaches only the old leader. */
+  /** Kills both nodes of the majority, and restarts the follower, which can then reach only the old leader. */
   restartAlone(follower: Machine, disk = follower.disk): void {
     const { world } = this;
     for (const machine of this.others) world.cluster.crash(machine, 'kill');

@@ -1,4 +1,4 @@
-/** The conditions under which a forwarded read needs no round, each broken in one place. */
+/** Mutants that each break one of the conditions under which a forwarded read needs no confirmation round. */
 import type { Mutant } from './mutant.js';
 
 export const WITNESS_MUTANTS: readonly Mutant[] = [

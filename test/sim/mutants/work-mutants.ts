@@ -1,4 +1,4 @@
-/** Rules for requests that pause or exceed their budget, each broken in one place. */
+/** Mutants that each break one rule for requests that pause or exceed their budget. */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { ArenaOptions, Edit, Mutant } from './mutant.js';
 

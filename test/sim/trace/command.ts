@@ -10,7 +10,7 @@ import { traceRun } from './trace-run.js';
 
 const EVENTS_DEFAULT = 400;
 
-/** The exit code; null when no trace is asked for. */
+/** Returns the exit code, or null if no trace was requested. */
 export function traceCommand(args: readonly string[]): number | null {
   if (!args.some((arg) => arg === '--raft-trace' || arg.startsWith('--raft-trace='))) return null;
   try {

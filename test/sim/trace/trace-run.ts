@@ -143,7 +143,7 @@ class TraceRun {
     this.catchUp();
   }
 
-  /** A newcomer is caught up by snapshot, and takes the place of a follower in one joint change. */
+  /** A new replica catches up by snapshot, and replaces a follower in one joint change. */
   private changeMembers(): void {
     const newcomer = this.nextId++;
     this.catchUp();
@@ -233,7 +233,7 @@ class TraceRun {
     throw new Error(`seed ${this.options.seed}: ${what}: not in ${ROUNDS_MAX} ticks`);
   }
 
-  /** Until every member has all that the leader has, and knows that it is committed. */
+  /** Runs until every member has the leader's whole log, and knows that it is committed. */
   private catchUp(): void {
     this.until('all have all', () => {
       if (this.cluster.leader()?.leaderReady !== true) return false;
@@ -259,8 +259,8 @@ class TraceRun {
       const [message] = cluster.network.splice(at, 1);
       if (message === undefined) continue;
       if (this.options.isBasic === true && this.crossesCommit(message)) continue;
-      // A lost snapshot would be wanted again only after an election time-out.
-      // After a lost acknowledgement, the leader may repeat an append across the commit index forever.
+      // A lost snapshot would be requested again only after an election timeout. After a lost acknowledgment, the
+      // leader may repeat an append across the commit index forever.
       const isNeeded =
         message.type === 'snapshot' || (this.options.isBasic === true && message.type === 'append_response');
       if (isNeeded || !prng.chance(LOSS_CHANCE)) cluster.deliver(asModelled(message));

@@ -30,9 +30,9 @@ const RECOVERY_MS_MAX = 60_000;
 const ARCHIVED_CUTS = 7;
 
 interface Cut {
-  /** The options of `quorate restore` that select it. */
+  /** The `quorate restore` options that select this cut. */
   readonly choice: string;
-  /** It was taken between these times. */
+  /** The cut was taken between these times. */
   readonly afterNs: number;
   readonly beforeNs: number;
 }
@@ -88,7 +88,7 @@ export async function runBackups(seed: number): Promise<number> {
     return { choice: `--at ${timeText(cutMs)}`, afterNs: timesNs[previous + 1]!, beforeNs: timesNs[i + 1]! };
   });
   const created = await world.quorate('backup create backups --json');
-  // It may fail while a shard has no leader.
+  // The backup may fail while a shard has no leader.
   if (created.code === 0) {
     const { id } = JSON.parse(created.out) as { id: string };
     cuts.push({ choice: `--backup ${id}`, afterNs: timesNs.at(-1)!, beforeNs: nowNs(loop) });
@@ -113,7 +113,7 @@ export async function runBackups(seed: number): Promise<number> {
   return cuts.length;
 }
 
-/** Plays a round of one request, which must succeed. */
+/** Runs a round that consists of one request, which must succeed. */
 function play(world: BackupWorld, database: number, round: Round<unknown>): void {
   const step = round.next([]);
   const request = must(step.done === true ? undefined : step.value[0], 'request');

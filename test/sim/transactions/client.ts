@@ -1,6 +1,7 @@
 /**
- * A simulated RESP client that plays a workload in rounds. A round is a generator: it yields a pipeline of requests, and gets
- * their answers. The client handles connections and timeouts, and sorts errors into definite and unknown ones.
+ * A simulated RESP client that runs a workload in rounds. A round is a generator that yields a pipeline of requests and
+ * receives their replies. The client handles connections and timeouts, and classifies errors as definite failures or
+ * unknown outcomes.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -18,7 +19,7 @@ export type Answer =
 
 export type Round<Result = void> = Generator<readonly Request[], Result, readonly Answer[]>;
 
-/** Shared by all clients that play it. */
+/** A workload is shared by all clients that run it. */
 export interface Workload {
   readonly name: string;
   readonly database: number;

@@ -1,6 +1,6 @@
 /**
- * Workloads across shards whose writes all preserve an invariant, whether they are applied or not. So any read can check it,
- * and so can a restored backup.
+ * Cross-shard workloads whose writes all preserve an invariant, whether they are applied or not. The invariant can
+ * therefore be checked on any read, and on a restored backup.
  */
 import type { Prng } from '../../../src/base/index.js';
 import { show } from '../clients/resp-call.js';

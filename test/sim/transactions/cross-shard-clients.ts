@@ -1,4 +1,4 @@
-/** The clients of a run that send transactions across shards, and the checks at its end. */
+/** A run's cross-shard transaction clients, and their final checks. */
 import type { Prng } from '../../../src/base/index.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import type { ClientWorld } from '../clients/clients.js';
@@ -11,11 +11,11 @@ export class CrossShardClients {
   readonly lists: ListAppendWorkload;
   readonly conserving: readonly Workload[] = [new BankWorkload(), new TokenWorkload(), new TripletWorkload()];
 
-  /** `evicts`: any key may be evicted, which only the history of shared keys allows for. */
+  /** If `evicts` is true, any key may be evicted, which only the shared keys workload tolerates. */
   constructor(world: ClientWorld, prng: Prng, evicts = false) {
     this.lists = new ListAppendWorkload(world);
     const shared = new SharedKeysWorkload(world);
-    // Few workloads with several clients each have more conflicts than all of them with one.
+    // A few workloads with several clients each produce more conflicts than all workloads with one client each.
     const conserving = prng.pick(this.conserving.concat(this.conserving[0]!));
     const workloads = evicts
       ? [shared, shared, shared]

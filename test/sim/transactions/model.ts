@@ -70,7 +70,7 @@ interface Attempt {
   /** The driver's map. */
   readonly owners: readonly number[];
   readonly isOrdered: boolean;
-  /** The home is the last. */
+  /** The home shard is last. */
   readonly shards: readonly number[];
   readonly home: number;
   /** Names the driver and the sequence. */
@@ -157,7 +157,7 @@ export function checkModel(scenario: Scenario, without: Rule | null = null): Ver
   return { ...result, canSucceed: model.canSucceed };
 }
 
-/** Crashes and timeouts are faults. The protocol must come to an end without them. */
+/** Crashes and timeouts are faults. The protocol must be able to terminate without them. */
 type Emit = (step: string, next: State, isFault?: boolean) => void;
 
 function whatIsStuck({ queue, parts, records }: State): string | null {
@@ -404,7 +404,7 @@ class Model {
     );
   }
 
-  /** Whether a lock or one of the `earlier` waiters is in the way. */
+  /** Whether a lock or one of the `earlier` waiters blocks the request. */
   private isBlocked(state: State, request: Request, earlier: State['queue']): boolean {
     const { shard, keys, attempt } = request;
     if (!this.has('writesWait') && !this.isRead(attempt)) return false;
@@ -522,7 +522,7 @@ class Model {
     if (this.has('forgetLast') && state.parts.some((part) => part.attempt.id === id)) return;
     if (!this.has('retiredHasFinished') && shards.some((shard) => this.isRetired(state, shard))) return;
     const forgotten = { ...state, records: state.records.filter((other) => other !== record) };
-    // Without the home, it takes a driver that doesn't crash.
+    // If the home doesn't finish the transaction, this step requires a driver that doesn't crash.
     emit(`forget ${id}`, forgotten, !this.has('homeFinishes'));
     const floors = replaced(state.floors, home, Math.max(state.floors[home]!, sequence));
     const abortsSent = including(state.abortsSent, id);

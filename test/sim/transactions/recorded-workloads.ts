@@ -133,8 +133,9 @@ function recordOf(
 }
 
 /**
- * Puts the operations of the ordinary clients into transactions, on the same keys and in the same history. So locks meet the
- * SDK's follower reads and versions, expiry and eviction, and the check for linearizability judges the result.
+ * Wraps the ordinary clients' operations in transactions, on the same keys and in the same history. Locks therefore
+ * interact with the SDK's follower reads and versions, and with expiry and eviction. The linearizability check verifies
+ * the result.
  */
 export class SharedKeysWorkload implements Workload {
   readonly name = 'shared keys';

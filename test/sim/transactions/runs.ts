@@ -1,4 +1,4 @@
-/** Kinds of random run that are full of transactions across shards. `npm run sim -- --transactions NAME` plays them. */
+/** Kinds of random run with many cross-shard transactions. Run them with `npm run sim -- --transactions NAME`. */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 

@@ -1,6 +1,7 @@
 /**
- * Transactions across shards on whole nodes, with a fault at one chosen step (docs/decisions/0116-transactions-across-shards.md).
- * scenarios.test.ts plays them on the unchanged source, and the mutants' arena `transaction` on broken ones.
+ * Cross-shard transactions on complete nodes, with a fault at one chosen step
+ * (docs/decisions/0116-transactions-across-shards.md). scenarios.test.ts runs them on the unmodified source, and the
+ * `transaction` arena runs them on mutants.
  */
 import assert from 'node:assert/strict';
 import { must } from '../../../src/base/index.js';
@@ -21,7 +22,7 @@ const [B] = keysOf(2, SHARDS, 1) as [string];
 const [C] = keysOf(HOME, SHARDS, 1) as [string];
 const INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end";
 const INCREMENT = multi(['INCR', A], ['INCR', C]);
-/** The script takes a round more, in which the home has locks too. */
+/** The script needs an extra round, in which the home also holds locks. */
 const BOTH_FORMS = [INCREMENT, [script(INCREMENT_ALL, [A, C])]];
 const STEPS = ['prepared', 'decided', 'finished'] as const;
 const RESOLVED_MS = 5_000;
@@ -54,7 +55,10 @@ class TransactionWorld extends CacheWorld {
     return replies;
   }
 
-  /** On five nodes: leaves the participant one node in common with the other shards. Returns the other nodes of each side. */
+  /**
+   * In a five-node cluster, moves replicas so that the participant shares only one node with the other shards. Returns
+   * each side's remaining nodes.
+   */
   separate(): { participantOnly: Machine[]; homeOnly: Machine[] } {
     const nodesOf = (group: number): number[] => this.shard(group).replicas.map(({ node }) => node);
     this.set('rebalance', 'manual');
@@ -317,7 +321,7 @@ async function readsAfterCommit(seed: number): Promise<void> {
   assert.deepEqual(new Set(replies.flatMap((each) => each())), new Set(['(nil)', '[(nil) (nil)]']));
 }
 
-/** Each of the waiting ones could take the lock in turn, and keep it until it is resolved. */
+/** Each waiting transaction could take the lock in turn, and keep it until it is resolved. */
 function driverDiesWithWaiters(seed: number): void {
   const world = new TransactionWorld(seed);
   const driver = world.bystander;

@@ -80,7 +80,7 @@ export interface ClusterOptions {
   readonly print: ((line: string) => void) | null;
   /** How leaders confirm reads. Random by default. */
   readonly reads?: 'lease' | 'quorum';
-  /** False: clients' writes go without fsync. */
+  /** If false, client writes aren't fsynced. */
   readonly sync?: boolean;
   /** The change feed window. Random for each node by default. */
   readonly feed?: NodeSettings['feed'] | undefined;
@@ -125,7 +125,7 @@ export interface Machine {
     readonly owner: Owner;
     readonly node: Node;
     readonly metrics: MetricsRegistry;
-    /** Their memory belongs to this process, which outlives the node's. */
+    /** The state machines' memory belongs to the simulator's process, which outlives the simulated node. */
     readonly kvs: readonly Kv[];
   } | null;
   lives: number;
@@ -137,7 +137,7 @@ export interface Machine {
   fullCount: number;
   /** The disk lost or corrupted data, so its replicas may be suspect and its node may refuse to run. */
   isDamaged: boolean;
-  /** It does not come back. */
+  /** The machine stays down permanently. */
   isLeftOut: boolean;
   /** The name of the error with which the node last exited, or '' if there is none. */
   endedBy: string;
@@ -160,7 +160,7 @@ export class SimCluster {
   crashes = 0;
   checkpoints = 0;
   quiesces = 0;
-  /** Why the run fails, found by a node itself. */
+  /** A failure that a node itself detected, which fails the run. */
   failure: string | null = null;
   /** Called before a node restarts. */
   onRestart: ((node: NodeId) => void) | null = null;
@@ -301,12 +301,12 @@ export class SimCluster {
     machine.settings = { ...machine.settings, join: seeds.map(({ settings }) => settings.grpc) };
   }
 
-  /** Names by which clients find the nodes' gRPC listeners, wherever those are. */
+  /** The names by which clients find the nodes' gRPC listeners, even after their addresses change. */
   get clientNames(): string[] {
     return this.machines.map(({ name }) => `${name}.clients:7600`);
   }
 
-  /** Where a client's name leads now. */
+  /** Resolves a name to its current address. */
   resolve(address: string): string {
     return this.machines.find(({ name }) => address === `${name}.clients:7600`)?.settings.grpc ?? address;
   }
@@ -382,7 +382,7 @@ export class SimCluster {
     this.control.call(address, 'init', request, 10_000, (failure) => {
       if (failure !== null && failure.code !== 'ALREADY_INITIALISED')
         this.loop.schedule(WORLD, 100, () => this.init(done));
-      // Under a budget of a few items writes would soon be refused.
+      // With a budget of only a few items, writes would soon be rejected without eviction.
       else if (this.options.memory) this.set('eviction.policy', 'lfu', done);
       else done();
     });
@@ -404,7 +404,7 @@ export class SimCluster {
     this.control.call(machine.settings.grpc, 'transfer', request, 10_000, () => undefined);
   }
 
-  /** `quorate shard verify`, as an operator would ask one node. */
+  /** Runs `quorate shard verify` through one node, as an operator would. */
   verify(
     machine: Machine,
     group: GroupId,

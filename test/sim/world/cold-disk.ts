@@ -1,11 +1,14 @@
-/** The disk of a node's cold tier in the simulator: a map whose writes take time. It ends with the node's life. */
+/**
+ * A simulated disk for a node's cold tier, implemented as a map whose writes take time. Its data is lost when the node
+ * exits.
+ */
 import { assert, copyBytes, toHex, type Prng } from '../../../src/base/index.js';
 import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index.js';
 
 export class SimColdDisk implements ColdDisk {
   /** Keyed by hex strings, which sort like the bytes. Tests corrupt these records. */
   readonly records = new Map<string, Uint8Array>();
-  /** While set, writes fail with it. */
+  /** While this is set, writes fail with this error. */
   failure: Error | null = null;
   /** How long a write takes at most. */
   workMsMax = 30;

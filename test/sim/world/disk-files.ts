@@ -1,8 +1,8 @@
 /**
- * What a simulated file system keeps, and what a crash leaves of it. Every file has the bytes that processes see and
- * the bytes that are durable; names likewise. A power loss keeps any subset of the sectors of each unsynced write, and
- * may leave garbage in the others, also in their bytes that the write didn't cover. It keeps or drops each unsynced change
- * of a name.
+ * A simulated file system's contents, and what survives a crash. File contents and names each have a version that
+ * processes see and a durable version. A power loss keeps any subset of each unsynced write's sectors, and may leave
+ * garbage in the other sectors, even in bytes that the write didn't cover. Each unsynced name change is either kept or
+ * dropped.
  */
 import type { Prng } from '../../../src/base/index.js';
 
@@ -61,7 +61,9 @@ export class Inode {
     this.unsynced = [];
   }
 
-  /** `O_DSYNC` makes one write durable, and says nothing about earlier ones, except that it replaces what it covers. */
+  /**
+   * `O_DSYNC` makes one write durable. It doesn't sync earlier writes, although it replaces the bytes that it overlaps.
+   */
   syncLastWrite(): void {
     const { offset, bytes } = this.unsynced.pop() as { offset: number; bytes: Uint8Array };
     this.durable.write(offset, bytes);
@@ -77,7 +79,7 @@ export class Inode {
       .filter((rest) => rest.bytes.length > 0);
   }
 
-  /** Changes durable bytes, as a disk does that wrote the wrong thing. */
+  /** Changes durable bytes, as if the disk had written the wrong data. */
   overwrite(offset: number, bytes: Uint8Array): void {
     this.seen.write(offset, bytes);
     this.durable.write(offset, bytes);
@@ -135,7 +137,7 @@ export class FileTree {
   private durableNames = new Map<string, Inode>();
   private changes: NameChange[] = [];
 
-  /** Another disk with the same files: they are all durable there. */
+  /** Copies all files to another disk, where they are durable. */
   copyTo(other: FileTree): void {
     for (const [path, inode] of this.names) {
       const copy = inode.copy();
@@ -174,7 +176,7 @@ export class FileTree {
     if (this.names.has(path)) this.change({ folder: folderOf(path), removed: path, set: null, inode: null });
   }
 
-  /** Durably, with all folders. */
+  /** Durably removes all files and folders. */
   removeAll(): void {
     this.names.clear();
     this.durableNames.clear();

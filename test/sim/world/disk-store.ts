@@ -15,14 +15,14 @@ interface Stored {
 
 interface Operation {
   readonly id: string;
-  /** Null deletes. */
+  /** Null deletes the key. */
   readonly stored: Stored | null;
 }
 
 interface LoggedBatch {
   readonly operations: readonly Operation[];
   readonly synced: boolean;
-  /** Acknowledged, and not on the disk. */
+  /** The batch was acknowledged, but never reached the disk. */
   isLost: boolean;
 }
 
@@ -66,7 +66,7 @@ export class StoreImage {
     return this.index.size;
   }
 
-  /** Batches in the log file, that is since the last opening. */
+  /** The number of batches in the log file, which holds those written since the store was last opened. */
   get logLength(): number {
     return this.log.length;
   }
@@ -142,7 +142,9 @@ export class StoreImage {
     this.rebuild();
   }
 
-  /** A bit flips in the log file: `count` batches from `from` on are gone at the next opening. */
+  /**
+   * Simulates a flipped bit in the log file. `count` batches starting at `from` are lost when the store is next opened.
+   */
   drop(from: number, count: number): void {
     this.dropAtOpen = { from, count };
   }
@@ -152,7 +154,7 @@ export class StoreImage {
     return this.ids.map((id) => (this.index.get(id) as Stored).key);
   }
 
-  /** Flips a bit of the first value whose key is picked; false when there is none. */
+  /** Flips a bit in the first value whose key matches `pick`. Returns false if no key matches. */
   flipValue(pick: (key: Uint8Array) => boolean, prng: Prng): boolean {
     for (const stored of this.index.values()) {
       if (!pick(stored.key) || stored.value.length === 0) continue;

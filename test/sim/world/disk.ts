@@ -1,10 +1,10 @@
 /**
- * One node's disk: ordered stores and files that survive their process. Latencies, and what a crash takes, are drawn
- * from one Prng; every completion is an event of the loop and is noted in its trace.
+ * One node's disk, with ordered stores and files that outlive the node's process. One Prng determines the latencies and
+ * what a crash loses. Every completion is a loop event, and is recorded in the loop's trace.
  *
- * A life is an owner of the loop: `openStore(owner)` and `files(owner)` are that life's ports. End a life with
- * `loop.kill(owner)` and then `crash()` (power loss) or `processCrash()` (kill -9). What was in flight then has
- * happened or has not, at random; its completion never comes.
+ * Each life (one run of a node) is an owner in the loop, and `openStore(owner)` and `files(owner)` return its ports. To
+ * end a life, call `loop.kill(owner)` and then `crash()` (power loss) or `processCrash()` (kill -9). Each operation in
+ * flight is then randomly applied or dropped, and never completes.
  */
 import { assert, encodeUtf8, type Prng } from '../../../src/base/index.js';
 import type {
@@ -45,7 +45,7 @@ export type FalseWriteTarget = 'store' | 'file' | 'journal';
 interface InFlight {
   readonly owner: Owner;
   readonly what: string;
-  /** What the operation does to the disk; `completed` false when a crash cut it short. */
+  /** Applies the operation to the disk. `completed` is false if a crash interrupted it. */
   readonly effect: ((completed: boolean) => void) | null;
   cancel: () => void;
 }
@@ -74,7 +74,7 @@ export class SimDisk {
   crashes = 0;
   /** The number of machine boots. Each has a different boot id. */
   boots = 1;
-  /** Called when an operation begins, with its line of the trace. */
+  /** Called with an operation's trace line when the operation begins. */
   onSubmit: ((what: string) => void) | null = null;
   private readonly options: Required<SimDiskOptions>;
   private readonly tree = new FileTree();
@@ -136,7 +136,7 @@ export class SimDisk {
     for (const [path, image] of this.stores) other.stores.set(path, image.copy());
   }
 
-  /** Kill -9: the operating system keeps what it was given. */
+  /** Simulates `kill -9`. The operating system keeps the writes that it has already received. */
   processCrash(): void {
     this.crashes++;
     for (const operation of this.inFlight) {
@@ -167,7 +167,7 @@ export class SimDisk {
     this.faults.push({ target, code, left: count });
   }
 
-  /** The next write to the target is acknowledged, and lands nowhere or elsewhere. */
+  /** The next write to the target is acknowledged, but is lost or written to the wrong place. */
   falsifyNext(target: FalseWriteTarget, kind: FalseWrite): void {
     this.falseWrites.push({ target, kind });
   }
@@ -189,8 +189,9 @@ export class SimDisk {
   }
 
   /**
-   * A bit flips in a store's log file: at the next opening a run of batches is silently gone, in the middle or at
-   * the end. False when the log holds nothing to spoil. `from` counts from the last opening.
+   * Flips a bit in a store's log file, so that consecutive batches in the middle or at the end are silently lost when
+   * the store is next opened. `from` counts from the last time that it was opened. Returns false if the log has nothing
+   * to corrupt.
    */
   flipStoreBit(path: string, from?: number, count?: number): boolean {
     const image = this.stores.get(path);
@@ -200,12 +201,12 @@ export class SimDisk {
     return true;
   }
 
-  /** A bit flips in a stored value: it is read back wrong from now on. */
+  /** Flips a bit in a stored value, so that later reads return corrupt data. */
   flipStoredValue(path: string, pick: (key: Uint8Array) => boolean): boolean {
     return this.stores.get(path)?.flipValue(pick, this.prng) ?? false;
   }
 
-  /** A bit of a file flips, at `at` or anywhere. False when there is no such byte. */
+  /** Flips a bit in a file, at offset `at` or at a random offset. Returns false if there is no such byte. */
   corruptFile(path: string, at?: number): boolean {
     const inode = this.tree.get(path);
     const length = inode?.seen.length ?? 0;
@@ -231,7 +232,7 @@ export class SimDisk {
     this.stores.delete(path);
   }
 
-  /** Batches a store has in its log file, that is since it was opened. */
+  /** The number of batches in a store's log file, which holds those written since the store was opened. */
   storeLogLength(path: string): number {
     return this.stores.get(path)?.logLength ?? 0;
   }
@@ -241,12 +242,12 @@ export class SimDisk {
     return this.image(path).scan({ gte: new Uint8Array(0), lt: new Uint8Array(300).fill(255) });
   }
 
-  /** Changes a file durably, behind the back of its process. */
+  /** Changes a file durably, without the node's knowledge. */
   overwriteFile(path: string, offset: number, bytes: Uint8Array): void {
     this.tree.get(path)?.overwrite(offset, bytes);
   }
 
-  /** Whether an operation is in flight whose line in the trace matches. */
+  /** Whether any operation in flight has a trace line that matches `what`. */
   isBusyWith(what: RegExp): boolean {
     for (const operation of this.inFlight) if (what.test(operation.what)) return true;
     return false;
@@ -283,7 +284,9 @@ export class SimDisk {
     this.inFlight.add(operation);
   }
 
-  /** An injected fault that is due for this target, or the disk is full. */
+  /**
+   * Returns the error for an injected fault that is due for this target, or for a full disk. Otherwise returns null.
+   */
   takeFault(target: DiskTarget, bytes = 0): Error | null {
     const at = this.faults.findIndex((fault) => fault.target === target);
     const fault = this.faults[at];
@@ -299,7 +302,7 @@ export class SimDisk {
     return null;
   }
 
-  /** Whether this write is one that only seems to happen. */
+  /** Whether this write is to be lost or misdirected. */
   takeFalseWrite(target: FalseWriteTarget): FalseWrite | null {
     const at = this.falseWrites.findIndex((write) => write.target === target);
     return this.falseWrites.splice(at, at < 0 ? 0 : 1)[0]?.kind ?? null;
@@ -465,7 +468,7 @@ class SimFiles implements Files {
 
 class SimFile implements OpenFile {
   private closed = false;
-  /** The journal's last write, if it is to turn out false. */
+  /** The journal's last write, if it is to be lost or misdirected. */
   private falseBatch: { kind: FalseWrite; offset: number; bytes: Uint8Array; before: Uint8Array } | null =
     null;
 
@@ -498,7 +501,7 @@ class SimFile implements OpenFile {
     if (this.isSynced) this.disk.syncs++;
     const falseWrite = this.path.includes('/checkpoints/') ? this.disk.takeFalseWrite('file') : null;
     const effect = (completed: boolean): void => {
-      // A full disk takes what fits.
+      // A full disk may still store part of the write.
       if (fault && !this.disk.chance()) return;
       if (falseWrite === 'misdirected') this.elsewhere()?.write(offset, bytes.slice());
       if (falseWrite !== null) return;
@@ -547,8 +550,9 @@ class SimFile implements OpenFile {
   }
 
   /**
-   * Called before each durable write to the journal. A false write takes effect only with the write after it, which it spares.
-   * The loss of the very last batch can't be told from a crash before its write (docs/internals/formats.md, "The last stretch").
+   * Called before each durable journal write. A lost or misdirected write takes effect only at the next write, which
+   * stays intact. Losing the very last batch would be indistinguishable from a crash before its write
+   * (docs/internals/formats.md, "The last stretch").
    */
   private falsifyJournal(offset: number, bytes: Uint8Array): void {
     const { disk, inode, falseBatch } = this;
@@ -566,7 +570,7 @@ class SimFile implements OpenFile {
     };
   }
 
-  /** Another file of the same folder, where this one's bytes land by mistake. */
+  /** Another file in the same folder, which receives this file's misdirected writes. */
   private elsewhere(): Inode | null {
     const others = this.tree.filesBelow(folderOf(this.path)).filter((path) => path !== this.path);
     return others.length === 0 ? null : this.tree.get(this.disk.chances.pick(others));

@@ -1,10 +1,11 @@
 /**
- * The simulator's only source of order: virtual time and a heap of events ordered by (time, sequence). Every
- * callback of a simulated clock, network, disk or client is an event here, so that a run is a function of its seed.
+ * Virtual time and a heap of events ordered by (time, sequence), which alone determine the order of everything in the
+ * simulator. Every callback of a simulated clock, network, disk or client is an event here, so a run depends only on
+ * its seed.
  *
- * An event belongs to an owner (a node's life, the network, a client). `kill(owner)` drops all its events: that is
- * what a crash of a process does to its timers and completions. `pause(owner)` holds them back, in order, until
- * `resume`: a process that was stopped and goes on. `note` mixes a fact into the trace hash.
+ * An event belongs to an owner (a node's life, the network or a client). `kill(owner)` drops all of the owner's events,
+ * as a crash drops a process's timers and completions. `pause(owner)` queues them in order until `resume`, as if the
+ * process were suspended. `note` adds a fact to the trace hash.
  */
 export type Owner = number;
 export const WORLD: Owner = 0;
@@ -26,7 +27,7 @@ export class SimLoop {
   private readonly paused = new Map<Owner, Event[]>();
   private hashA = 0x811c9dc5;
   private hashB = 0x1b873593;
-  /** Called after every event: the checkers. */
+  /** Called after every event to run the checkers. */
   afterEvent: (() => void) | null = null;
   eventsRun = 0;
 
@@ -80,7 +81,7 @@ export class SimLoop {
     return this.dead.has(owner);
   }
 
-  /** Runs `run` at now + delayMs; returns its cancellation. */
+  /** Runs `run` after `delayMs`. Returns a function that cancels it. */
   schedule(owner: Owner, delayMs: number, run: () => void): () => void {
     const event: Event = { atMs: this.timeMs + Math.max(0, delayMs), sequence: this.sequence++, owner, run };
     this.push(event);

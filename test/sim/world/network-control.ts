@@ -1,7 +1,7 @@
 /**
- * A simulated gRPC listener. Control calls are copied deeply, delayed, lost at will; the cache is network-cache.ts's. A lost
- * request or answer, or a server that never replies, is `OUTCOME_UNKNOWN` at the deadline; an address where nobody
- * listens is `UNAVAILABLE` at once.
+ * A simulated gRPC listener. Control calls are deep-copied, delayed and sometimes lost. Cache calls are in
+ * network-cache.ts. A lost request or response, or a server that never replies, gives `OUTCOME_UNKNOWN` at the
+ * deadline. An address without a listener gives `UNAVAILABLE` immediately.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type {
@@ -72,7 +72,7 @@ export class SimControl implements RpcServer, ControlClient {
     });
   }
 
-  /** For calls of other nodes: beside the peer links, at the same address. */
+  /** Serves calls from other nodes, at the same address as the peer links. */
   readonly nodeCalls: NodeCallServer = {
     listen: (address, control, done) => {
       const handlers = withoutLogins(control, refuseUninitialised(), false);

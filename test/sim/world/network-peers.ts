@@ -115,7 +115,7 @@ class End {
 /** All peer links of a run. */
 export class SimPeerWorld {
   readonly all: SimPeers[] = [];
-  /** Sees every frame that a node sends; set by a test that sends changed ones. */
+  /** Called with every frame that a node sends. Set by tests that send modified frames. */
   onSent: ((channel: PeerChannel, frame: Uint8Array) => void) | null = null;
 
   constructor(
@@ -243,7 +243,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     this.wire.loop.schedule(this.owner, 0, done);
   }
 
-  /** Ends this life: no handler is called any more, every link breaks. */
+  /** Ends this life. No more handlers are called, and every link breaks. */
   shut(): void {
     if (this.bound !== '') this.wire.release(this.bound);
     this.bound = '';
@@ -343,7 +343,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     peers.living()?.onDrain(node, channel);
   }
 
-  /** At the receiver. Raft frames still arrive after their link broke, unless their sender has begun a new life. */
+  /** Runs at the receiver. Raft frames still arrive after their link breaks, unless their sender has restarted. */
   private arrive(connection: Connection, direction: Direction, frame: Uint8Array): void {
     const { counters, loop } = this.wire;
     if (loop.isPaused(this.owner)) {
@@ -454,7 +454,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     this.keepAlive(connection);
   }
 
-  /** At the dialling side. */
+  /** Handles the welcome on the dialing side. */
   private welcomed(end: End, connection: Connection, welcome: Welcome): void {
     if (end.connection !== connection || connection.broken || this.handlers === null) return;
     end.dialling = false;
@@ -524,7 +524,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     });
   }
 
-  /** This side lets go of its connection, if it has one. */
+  /** Drops this side's connection, if it has one. */
   private downNow(end: End): void {
     const connection = end.connection;
     if (connection === null) return;
@@ -577,7 +577,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     });
   }
 
-  /** The handlers while this life lasts. */
+  /** Returns the handlers, or null once this life has ended. */
   private living(): PeerHandlers | null {
     return this.wire.loop.isDead(this.owner) ? null : this.handlers;
   }

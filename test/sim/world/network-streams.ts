@@ -38,7 +38,7 @@ interface Arrival {
 export class SimStreamWorld {
   private nextId = 1;
   private readonly open = new Set<SimStream>();
-  /** What arrived at a side that is cut off, in order. */
+  /** Data that arrived at a partitioned side, in order. */
   private stuck: Arrival[] = [];
 
   constructor(
@@ -78,7 +78,7 @@ export class SimStreamWorld {
     for (const stream of [...this.open]) if (stream.owner === owner) stream.vanish();
   }
 
-  /** Runs `run` there after the delay, or when it is no longer cut off. */
+  /** Runs `run` at the destination after the delay, or once the destination is no longer partitioned. */
   carry(from: Owner, to: Owner, delayMs: number, run: () => void): void {
     this.wire.loop.schedule(to, delayMs, () => {
       if (this.wire.reaches(from, to)) run();
@@ -148,9 +148,9 @@ class SimStream implements ByteStream {
   private buffered = 0;
   /** When the last piece in flight arrives. */
   private lastAtMs = 0;
-  /** Written before the other side was there. */
+  /** Data written before the other side accepted the connection. */
   private early: Uint8Array[] = [];
-  /** Arrived while this side was paused. */
+  /** Data that arrived while this side was paused. */
   private held: Uint8Array[] = [];
 
   constructor(
@@ -213,7 +213,7 @@ class SimStream implements ByteStream {
     if (peer) this.world.carry(this.owner, peer.owner, this.world.delay(), () => peer.close());
   }
 
-  /** `onClose`, soon; never from inside a call. */
+  /** Calls `onClose` soon, but never synchronously. */
   close(): void {
     if (this.closed) return;
     this.closed = true;
@@ -225,7 +225,7 @@ class SimStream implements ByteStream {
     this.world.wire.loop.schedule(this.owner, 0, () => this.handler?.onClose());
   }
 
-  /** The other side is there: sends what was written before. */
+  /** Sends the data that was written before the other side accepted the connection. */
   flush(): void {
     const { early } = this;
     this.early = [];

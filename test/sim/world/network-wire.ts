@@ -1,4 +1,4 @@
-/** What all kinds of simulated traffic share: options, counters, and the wire as they see it. */
+/** The options, counters and network interface that all kinds of simulated traffic share. */
 import type { NodeId, Prng } from '../../../src/base/index.js';
 import type { Owner, SimLoop } from './loop.js';
 
@@ -11,10 +11,10 @@ export interface SimNetworkOptions {
    */
   readonly loss: number;
   readonly duplicate: number;
-  /** Chance that a raft frame may overtake, and be overtaken; it then takes up to `reorderMs` longer. */
+  /** The chance that a raft frame may be reordered. Such a frame takes up to `reorderMs` longer. */
   readonly reorder: number;
   readonly reorderMs: number;
-  /** Chance per frame that a `forward` or `bulk` link breaks under it. */
+  /** The chance per frame that a `forward` or `bulk` link breaks. */
   readonly resetChance: number;
   /** Chance per piece that a client's stream breaks. */
   readonly streamResetChance: number;
@@ -28,7 +28,7 @@ export interface SimNetworkOptions {
   readonly dialTimeoutMs: number;
 }
 
-/** What may change while a run goes on. */
+/** The options that may change during a run. */
 export type SimQuality = Partial<
   Pick<SimNetworkOptions, 'delayMs' | 'loss' | 'duplicate' | 'reorder' | 'resetChance'>
 >;
@@ -74,9 +74,9 @@ export interface SimWire {
   readonly counters: SimNetworkCounters;
   /** Callbacks that each redeliver a raft frame or a coordinator order. Null if they aren't being collected. */
   readonly repeats: (() => void)[] | null;
-  /** Whether what this owner sends reaches that one. */
+  /** Whether traffic from `from` reaches `to`. */
   reaches(from: Owner, to: Owner): boolean;
-  /** A delay on the way, drawn from the caller's generator. */
+  /** A network delay, drawn from the caller's generator. */
   drawDelay(prng: Prng): number;
   /** Takes an address for a listener; null when it is in use. */
   bind(address: string, listener: SimListener): string | null;

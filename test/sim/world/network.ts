@@ -1,12 +1,13 @@
 /**
- * The simulated network: peer frames, client streams, control calls and HTTP over `SimLoop`, with delays, losses,
- * duplicates, reordering, resets and partitions. One `SimNetwork` serves all nodes and clients of a run; each life of
- * a process gets its ports from it, by owner. Deterministic: everything random comes from named streams of the prng.
+ * The simulated network, which carries peer frames, client streams, control calls and HTTP over `SimLoop`, with delays,
+ * losses, duplicates, reordering, resets and partitions. One `SimNetwork` serves all of a run's nodes and clients, and
+ * gives each process its ports, by owner. It is deterministic, because all randomness comes from named PRNG streams.
  *
- * This file holds what all kinds of traffic share: who listens where, which node an owner is, what is cut, delays,
- * counters. The kinds are in network-peers.ts, network-streams.ts, network-control.ts and network-cache.ts.
+ * This file holds the state that all kinds of traffic share: listeners, each owner's node, partitions, delays and
+ * counters. The kinds of traffic are in network-peers.ts, network-streams.ts, network-control.ts and network-cache.ts.
  *
- * A crash: `loop.kill(owner)` drops the events of that life, `network.nodeDown(owner)` closes what it had open.
+ * In a crash, `loop.kill(owner)` drops the process's events, and `network.nodeDown(owner)` closes its listeners and
+ * connections.
  */
 import type { NodeId, Prng } from '../../../src/base/index.js';
 import type {
@@ -52,7 +53,7 @@ export class SimNetwork implements SimWire {
   private readonly nodes = new Map<Owner, NodeId>();
   /** Directed cuts, as 'from>to'. */
   private readonly cuts = new Set<string>();
-  /** Processes outside of the cluster that are cut off from everybody. */
+  /** Processes outside the cluster that are completely partitioned. */
   private readonly hidden = new Set<Owner>();
   private freePort = FIRST_FREE_PORT;
   readonly peerWorld: SimPeerWorld;
@@ -108,18 +109,18 @@ export class SimNetwork implements SimWire {
     return new SimHttp(this, this.controlPrng, owner);
   }
 
-  /** GET as a browser or a scraper would; null when nobody answers. */
+  /** Sends a GET as a browser or scraper would. The result is null if there is no response. */
   httpGet(owner: Owner, address: string, path: string, done: (response: HttpResponse | null) => void): void {
     new SimHttp(this, this.controlPrng, owner).get(address, path, done);
   }
 
-  /** A better or worse network from now on; null goes back to the run's own options. */
+  /** Changes the network's quality. Null restores the run's own options. */
   setQuality(quality: SimQuality | null): void {
     this.options = { ...this.ownOptions, ...quality };
     this.loop.note('net quality');
   }
 
-  /** Nothing passes between the two nodes, either way. */
+  /** Blocks traffic between the two nodes in both directions. */
   cut(a: NodeId, b: NodeId): void {
     this.addCut(a, b);
     this.addCut(b, a);
@@ -188,7 +189,7 @@ export class SimNetwork implements SimWire {
     return this.cuts.size > 0;
   }
 
-  /** A process ended: its listeners are gone and its connections break. For clients too. */
+  /** Called when a node or client process exits. Removes its listeners and breaks its connections. */
   nodeDown(owner: Owner): void {
     for (const [address, listener] of this.listeners) {
       if (listener.owner === owner) this.listeners.delete(address);

@@ -6,10 +6,10 @@ import type { Prng } from '../../../src/base/index.js';
 import type { Clock, Compressor, Entropy, LogFields, Logger, Timers } from '../../../src/ports/index.js';
 import type { Owner, SimLoop } from './loop.js';
 
-/** Where the simulated calendar begins: any fixed moment will do. */
+/** The start of simulated wall-clock time. The value is arbitrary. */
 const EPOCH_MS = 1_800_000_000_000;
 
-/** A turn of the event loop is not free: it also keeps `soon` chains from stopping time. */
+/** Each event loop turn takes some time, which also keeps chains of `soon` calls from stopping the clock. */
 const TURN_MS = 0.01;
 
 export class NodeClock implements Clock {
@@ -87,7 +87,7 @@ export class SeededEntropy implements Entropy {
   }
 }
 
-/** Keeps the last lines of a node for the report of a failure; formats only what is shown. */
+/** Keeps a node's last log lines for the failure report, and formats only the lines that are shown. */
 export class KeptLog {
   private readonly lines: { atMs: number; level: string; event: string; fields: LogFields }[] = [];
 
@@ -105,7 +105,7 @@ export class KeptLog {
       (event: string, fields: LogFields = {}): void =>
         this.add(level, event, { ...bound, ...fields });
     return {
-      // Debug lines are many and cost the most: they are kept only when they are shown.
+      // Debug lines are numerous and expensive, so they are kept only if they are printed.
       debug: this.print === null ? () => undefined : at('debug'),
       info: at('info'),
       warn: at('warn'),
