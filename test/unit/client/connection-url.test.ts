@@ -22,7 +22,7 @@ it.each([
 });
 
 it("options override the URL, but undefined options don't, and TLS stays on", () => {
-  const options = { name: 'b', password: undefined, tls: { ca: undefined, cert: 'c', key: 'k' } };
+  const options = { name: 'b', password: undefined, tls: { ca: undefined as never, cert: 'c', key: 'k' } };
   expect(optionsOfUrl('quorates://u:p@a?name=a&ca=x', options)).toMatchObject({
     name: 'b',
     password: 'p',
