@@ -140,12 +140,12 @@ test('every shard gets its replicas, loses none that it needs, and nodes keep to
           Math.min(replicas, Math.max(before.length, kept + takers)),
         );
         if (kept + takers >= replicas) expect(leaving).toEqual([]);
-        if (leaving.length > 0) expect(plan.problems.join()).toContain(`node ${leaving[0]} leaves`);
+        if (leaving.length > 0) expect(plan.problems.join()).toContain(`node ${leaving[0]} is leaving`);
         for (const id of after) if (!before.includes(id)) expect(roles.get(id)).toBe('takes');
         const lost = before.filter((id) => roles.get(id) === 'keeps' && !after.includes(id));
         if (before.length <= replicas) expect(lost).toEqual([]);
       }
-      expect(plan.problems.some((text) => text.includes('are wanted'))).toBe(takers < replicas);
+      expect(plan.problems.some((text) => text.includes('each shard should have'))).toBe(takers < replicas);
     }),
     { numRuns: 100 },
   );

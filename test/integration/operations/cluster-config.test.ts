@@ -96,7 +96,7 @@ describe('quorate config', () => {
   it('refuses more replicas than there are nodes, naming both numbers', async () => {
     const { code, err } = await config(1, 'set', 'replicas', '5');
     expect(code).toBe(REFUSED);
-    expect(err).toContain('5 replicas of each shard need 5 nodes, and 3 are up');
+    expect(err).toContain('5 replicas of each shard need 5 nodes, but only 3 are up');
     expect((await config(1, 'set', 'replicas', '3')).code).toBe(0);
     expect(await rowOf(2, 'replicas')).toMatchObject({ value: '3', default: false });
     expect((await config(1, 'set', 'replicas', '2')).code).toBe(REFUSED);

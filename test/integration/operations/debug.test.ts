@@ -127,7 +127,9 @@ it('profiles are files that V8 has written, and none is overwritten', async () =
   ]);
   expect(read('cpu')).toHaveProperty('nodes.0.callFrame.functionName', '(root)');
   expect(read('heap')).toHaveProperty('head.callFrame.functionName', '(root)');
-  expect((await quorate('debug profile 2 --out cpu')).err).toContain("cpu can't be written: it exists");
+  expect((await quorate('debug profile 2 --out cpu')).err).toContain(
+    "cpu can't be written: it already exists",
+  );
   expect(existsSync(sandbox.path('cpu'))).toBe(true);
 });
 

@@ -100,7 +100,7 @@ describe('quorate dev', () => {
     const { nodes } = devJson('data/dev');
     const [victim, ...others] = nodes;
     process.kill(victim?.pid ?? 0, 'SIGKILL');
-    await until(() => /node 1 \(pid \d+\) ended: killed by SIGKILL/.test(dev.err), 'the death is told');
+    await until(() => /node 1 \(pid \d+\) exited: killed by SIGKILL/.test(dev.err), 'the death is told');
     await until(
       () => /node \S*quorate\.js server --data data\/dev\/n1\n/.test(dev.err),
       'the restart line is printed',

@@ -41,7 +41,7 @@ it(
     expect([running.code, running.err]).toEqual([3, expect.stringContaining('in use by another process')]);
     await last.kill();
     const needless = await sandbox.run('recover-meta', '--data', last.folder, '--yes');
-    expect([needless.code, needless.err]).toEqual([3, expect.stringContaining('has a majority')]);
+    expect([needless.code, needless.err]).toEqual([3, expect.stringContaining('will have a majority')]);
     for (const node of others) {
       await node.kill();
       rmSync(node.folder, { recursive: true });

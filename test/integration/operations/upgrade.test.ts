@@ -118,7 +118,7 @@ it(
       await goOn();
     }
     expect((await upgrade('status')).out).toContain(
-      `every node supports version ${NEXT_VERSION}: \`quorate upgrade finish\``,
+      `every node supports version ${NEXT_VERSION}; run \`quorate upgrade finish\``,
     );
     const finished = await upgrade('finish', '--yes');
     expect([finished.code, finished.out]).toEqual([
