@@ -95,7 +95,9 @@ test.each(['leaves', 'stalls'])(
     const { call, asked, serving, read } = await stalled(world);
     await world.runFor(1_000);
     expect(call.received.length).toBeLessThan(200_000);
-    expect(failureOf(await world.request('GET export', {}, asked))).toMatch(/^409.*its backup began 1 s ago/);
+    expect(failureOf(await world.request('GET export', {}, asked))).toMatch(
+      /^409.*started a job \(backup\) 1 s ago/,
+    );
     expect((await world.request('GET export?prefix=none', {}, serving)).outcome).toBe('whole');
     if (how === 'leaves') call.leave();
     else world.run(STALL_MS_MAX);
