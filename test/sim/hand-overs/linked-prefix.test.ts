@@ -10,7 +10,7 @@ test('a refusal and a dry run hide a prefix that the user may not read', async (
   world.ask(['RPUSH', 'acme:a', 'x'], ['LMOVE', 'acme:a', 'acme:b', 'LEFT', 'LEFT']);
   for (const [user, keys, shown] of [
     ['ann', '~acme:*', /prefix acme: together/],
-    ['eve', '~other:*', /^(?!.*acme).*keys that you may not read/s],
+    ['eve', '~other:*', /^(?!.*acme).*keys that you don't have permission to read/s],
   ] as const) {
     world.ask(['ACL', 'SETUSER', user, 'on', '>pw', keys, '+get', '+quorate|manage', '+quorate|status']);
     world.run(1000);

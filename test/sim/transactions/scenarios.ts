@@ -317,7 +317,7 @@ async function readsAfterCommit(seed: number): Promise<void> {
   const fromFollowers = await world.play(() =>
     Promise.all(Array.from({ length: 8 }, () => cache.get(A, { consistency: 'follower' }))),
   );
-  assert.deepEqual(new Set(fromFollowers), new Set([null]));
+  assert.deepEqual(new Set(fromFollowers), new Set([undefined]));
   assert.deepEqual(new Set(replies.flatMap((each) => each())), new Set(['(nil)', '[(nil) (nil)]']));
 }
 
