@@ -1,4 +1,7 @@
-/** @keyv/redis: a key-value store with namespaces. */
+/**
+ * @keyv/redis: a key-value store with namespaces. The keys must not start with `keyv:`, because
+ * adapters/keyv-kit.test.mjs clears that prefix in the same cluster.
+ */
 import KeyvRedis, { createKeyv } from '@keyv/redis';
 import Keyv from 'keyv';
 import { expect, inject, it } from 'vitest';
@@ -8,15 +11,15 @@ const [node, other] = inject('nodes');
 it('stores values in bulk and with a TTL', async () => {
   const keyv = createKeyv(node.url);
   keyv.on('error', (error) => expect.fail(String(error)));
-  await keyv.set('keyv:a', { name: 'Ada' });
-  expect(await keyv.get('keyv:a')).toEqual({ name: 'Ada' });
+  await keyv.set('keyv-redis:a', { name: 'Ada' });
+  expect(await keyv.get('keyv-redis:a')).toEqual({ name: 'Ada' });
   await keyv.setMany([
-    { key: 'keyv:b', value: 1 },
-    { key: 'keyv:c', value: 2, ttl: 20 },
+    { key: 'keyv-redis:b', value: 1 },
+    { key: 'keyv-redis:c', value: 2, ttl: 20 },
   ]);
-  expect(await keyv.getMany(['keyv:b', 'keyv:none'])).toEqual([1, undefined]);
-  await expect.poll(() => keyv.has('keyv:c')).toBe(false);
-  expect(await keyv.deleteMany(['keyv:a', 'keyv:b'])).toBe(true);
+  expect(await keyv.getMany(['keyv-redis:b', 'keyv-redis:none'])).toEqual([1, undefined]);
+  await expect.poll(() => keyv.has('keyv-redis:c')).toBe(false);
+  expect(await keyv.deleteMany(['keyv-redis:a', 'keyv-redis:b'])).toBe(true);
   await keyv.disconnect();
 });
 
