@@ -18,7 +18,7 @@ const statesOf = async (world: BackupWorld): Promise<string[]> =>
 const asked = (world: BackupWorld, lines: string): string[] =>
   world.ask(...lines.split(', ').map((line) => line.split(' ')));
 
-/** Restores each cut into a cluster of another shape, and returns these keys. */
+/** Restores each cut into a cluster with a different topology, and returns the values of these keys. */
 async function contentsAt(
   world: BackupWorld,
   cuts: readonly ArchivedCutSummary[],
@@ -64,7 +64,7 @@ test('E239 H9 a restore to just before FLUSHALL has all keys, pending entries an
   expect(look(world)).toEqual(before);
 });
 
-test('H10 the versions of a restored cluster are above all in the archive, also those after the restored cut', async () => {
+test('H10 the versions in a restored cluster exceed all versions in the archive, including those after the restored cut', async () => {
   const world = new BackupWorld(2, 3, undefined, ONE_NODE);
   world.fill('key:', 5);
   const { cuts } = await world.archive('', [() => world.fill('key:', 500)]);
@@ -137,7 +137,7 @@ test('H9 after shard recover the archive follows the new history, and earlier cu
   expect(await contentsAt(world, cuts, keys)).toEqual(expected);
 });
 
-test('E240 H11 a full target blocks no write, is reported, and leaves a gap in which nothing is restored', async () => {
+test('E240 H11 a full target blocks no write, is reported, and leaves a gap in which no point can be restored', async () => {
   const world = new BackupWorld(2, 7, undefined, { ...ONE_NODE, checkpointEntries: 16 });
   const keys = world.fill('key:', 40);
   let failures = 0;
@@ -172,7 +172,7 @@ test('E240 H11 a full target blocks no write, is reported, and leaves a gap in w
     expect((await world.quorate(`restore backups --into old: --at ${ms}`)).err).toContain(what);
 });
 
-test('H11 an archive whose target keeps failing tries less and less often, and leaves no files of those attempts', async () => {
+test('H11 an archive whose target keeps failing backs off, and leaves no files from the failed attempts', async () => {
   const world = new BackupWorld(1, 21, undefined, ONE_NODE);
   const failedMs: number[] = [];
   const breakTarget = (): void => {
@@ -321,14 +321,14 @@ test('H10 after a second restore of the same archive, versions are above those o
   expect(await restored(18)).toBeGreaterThan(first + 1e9);
 });
 
-test('after a FLUSHALL, a restore without --at is refused instead of restoring nothing', async () => {
+test('after a FLUSHALL, a restore without --at is rejected instead of restoring nothing', async () => {
   const world = new BackupWorld(1, 19, undefined, ONE_NODE);
   await world.archive('', [() => world.fill('key:', 5), () => world.ask(['FLUSHALL'])]);
   const { code, err } = await world.quorate("restore backups --into ''");
   expect([code, err]).toEqual([3, expect.stringMatching(/is empty.*\n.*--at TIME/)]);
 });
 
-test('a restore asks for the parts of a log several at a time, both to check and to replay them', async () => {
+test('a restore fetches several parts of a log at a time, both to verify and to replay them', async () => {
   const world = new BackupWorld(1, 20, undefined, ONE_NODE);
   await world.archive(
     '',
@@ -349,7 +349,7 @@ test('a restore asks for the parts of a log several at a time, both to check and
     expect([Math.max(...pass) > 8, Math.max(...pass) <= 16]).toEqual([true, true]);
 });
 
-test('H3 killed at any step, an archive leaves only cuts that can be restored', async () => {
+test('H3 an archive that is killed at any step leaves only cuts that can be restored', async () => {
   const world = new BackupWorld(1, 12, undefined, ONE_NODE);
   world.fill('key:', 5);
   for (let steps = 18, cuts = 0; cuts < 2; steps++) {
@@ -370,7 +370,7 @@ test('H3 killed at any step, an archive leaves only cuts that can be restored', 
   }
 });
 
-test('--at needs a time with its zone', async () => {
+test('--at requires a time with a time zone', async () => {
   const world = new BackupWorld(1, 13, undefined, ONE_NODE);
   for (const text of [
     '2027-01-15T08:30:00',

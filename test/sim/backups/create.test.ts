@@ -1,4 +1,4 @@
-/** `quorate backup` against a simulated cluster: schedules, and targets and clusters that fail meanwhile. */
+/** `quorate backup` against a simulated cluster: schedules, and targets and clusters that fail during a backup. */
 import { expect, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
@@ -15,7 +15,7 @@ async function states(world: BackupWorld): Promise<string[]> {
   return backups.map(({ state }) => state);
 }
 
-/** A new cluster of one node with the newest backup. */
+/** Restores the newest backup into a new single-node cluster. */
 async function restored({ store }: BackupWorld): Promise<BackupWorld> {
   const copy = new BackupWorld(3, 99, store, { nodes: 1 });
   await copy.json('restore backups');
@@ -124,7 +124,7 @@ test('a schedule keeps the configured number of backups and continues after a fa
   expect(await states(world)).toEqual(['complete', 'complete']);
 });
 
-test('--keep leaves the backup alone that another command is still writing, and removes one that was abandoned', async () => {
+test('--keep spares a backup that another command is still writing, and removes an abandoned backup', async () => {
   const world = new BackupWorld(1, 12, undefined, { nodes: 1 });
   const { store } = world;
   const other = new BackupWorld(1, 13, store, { nodes: 1 });
@@ -218,7 +218,7 @@ test('H4 a backup continues while its node is killed, a node joins and replicas 
   expect((await restored(world)).contents(keys)).toBe(before);
 });
 
-test('a node that is short of disk space writes no checkpoint for a backup, and another replica is asked', async () => {
+test('a node that is short of disk space writes no checkpoint for a backup, and another replica is used', async () => {
   const world = new BackupWorld(1, 11);
   const leader = world.leaderOf(1);
   const followers = world.three.filter((machine) => machine !== leader);
@@ -252,7 +252,7 @@ test('H3 a backup that is killed at any step is either complete or unfinished, a
 });
 
 test.each(['shard-1.ckpt', 'meta', 'manifest.json'])(
-  'a backup fails if the target returns other bytes for %s',
+  'a backup fails if the target returns different bytes for %s',
   async (ending) => {
     const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
     const { store } = world;

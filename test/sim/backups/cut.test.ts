@@ -25,7 +25,7 @@ import {
 
 type Cut = ControlMethods['backupCut']['response'];
 
-/** Asks for a cut. The returned function waits for the outcome. */
+/** Requests a cut. The returned function waits for the outcome. */
 function beginCut(world: BackupWorld, clusterId: string): () => Cut | ControlFailure {
   let outcome: Cut | ControlFailure | null = null;
   world.cluster.call(
@@ -55,7 +55,7 @@ function keepWriting(world: BackupWorld, via: Machine, commandOf: (n: number) =>
   return () => count;
 }
 
-/** The values of a backup as numbers, by their keys. */
+/** Returns a backup's values as numbers, by key. */
 async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record<string, number>> {
   const numbers: Record<string, number> = {};
   const text = (bytes: Uint8Array, start: number, end: number): string =>
@@ -146,7 +146,7 @@ test('E237 a stale leader does not provide a cut', () => {
   expect(ask('resume')).toBe('NOT_LEADER');
 });
 
-test('E238 cuts throughout a split, a merge and a placement have each key once, or are refused', () => {
+test('E238 a cut during a split, a merge or a placement either has each key once or is rejected', () => {
   const world = new BackupWorld(2, 4);
   world.fill('key:', 300);
   const clusterId = world.look()?.clusterId ?? '';
@@ -169,7 +169,7 @@ test('E238 cuts throughout a split, a merge and a placement have each key once, 
   expect(outcomes).toEqual(new Set([300, 'refused']));
 });
 
-test('E238 a backup inside transactions across shards has all of each, or nothing', async () => {
+test('E238 a backup during cross-shard transactions has either all or none of each transaction', async () => {
   const world = new BackupWorld(2, 5);
   world.run(5_000);
   for (const [i, via] of world.three.entries())
@@ -194,7 +194,7 @@ test('E238 a backup has all of a committed transaction whose home was merged bef
   const world = new BackupWorld(3, 8);
   world.run(5_000);
   const driver = world.leaderOf(2);
-  // `{b}` is in shard 1, and `{a}` in shard 3, the home.
+  // `{b}` is in shard 1. `{a}` is in shard 3, which is the transaction's home shard.
   sendRedis(world, driver, [['MSET', '{b}', '7', '{a}', '7']]);
   world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(3)?.commitRecords ?? 0) > 0);
   world.restart(driver);

@@ -10,7 +10,7 @@ import { STALL_MS_MAX } from '../../../src/api/http/jobs.js';
 import type { ControlMethods } from '../../../src/ports/index.js';
 import { HttpWorld, type HttpCall } from '../worlds/http-world.js';
 
-/** Each shard has several pages. */
+/** Creates a cluster with enough keys that each shard has several pages. */
 async function filled(seed: number, nodes = 1) {
   const source = new HttpWorld(2, seed, nodes);
   const keys = source.fill('key:', 1500, 1000);
@@ -20,7 +20,7 @@ async function filled(seed: number, nodes = 1) {
 
 const BLOCK_BYTES = 512;
 
-/** Reads the headers without the library that wrote them. */
+/** Lists an archive's entries by reading the headers without the library that wrote them. */
 function namesIn(archive: Uint8Array): string[] {
   const text = (start: number, length: number): string =>
     Buffer.from(archive.subarray(start, start + length))
@@ -36,7 +36,7 @@ function namesIn(archive: Uint8Array): string[] {
   return names;
 }
 
-/** The first block of an archive with such an entry. */
+/** Returns the first block of an archive whose first entry has this header. */
 function headerOf(header: Parameters<ReturnType<typeof pack>['entry']>[0]): Promise<Buffer> {
   const archive = pack();
   archive.entry(header);
@@ -88,7 +88,7 @@ test('G8 H4 a download continues when the node serving a shard is killed, and re
 });
 
 test.each(['leaves', 'stalls'])(
-  'G8 G9 a client that %s frees the node and the checkpoint, and has no manifest',
+  'G8 G9 a client that %s frees the node and the checkpoint, and gets no manifest',
   async (how) => {
     const world = new HttpWorld(2, 3);
     world.fill('key:', 1500, 1000);
@@ -175,7 +175,7 @@ test('G9 H7 a restore whose client disconnected can be aborted, or resumed on an
   expect(copy.contents(keys)).toBe(contents);
 });
 
-test('G10 I5 an export is imported whole or not at all, and a cluster that an import has left can be promoted', async () => {
+test('G10 I5 an export is imported completely or not at all, and a cluster with an abandoned import can be promoted', async () => {
   const { source, keys, contents } = await filled(8);
   const lines = (await source.request('GET export')).received.view();
   const copy = new HttpWorld(3, 9);
@@ -217,7 +217,7 @@ test('an export that its user does not read blocks no job of another user', asyn
   expect([unread.status, unread.outcome]).toEqual([200, 'open']);
 });
 
-test('G3 no GET makes a backup or starts a trace, and a foreign host name gets no metrics or details without a password', async () => {
+test('G3 no GET creates a backup or starts a trace, and a foreign host name gets no metrics or details without a password', async () => {
   const world = new HttpWorld(1, 11, 1);
   for (const line of ['GET backup', 'GET trace-client']) expect((await world.request(line)).status).toBe(405);
   expect((await world.request('GET backup/last')).json).toMatchObject({ last: null });

@@ -13,7 +13,7 @@ import { BackupWorld } from '../worlds/backup-world.js';
 
 const RESTORE = 'restore backups';
 
-/** A backup of a cluster with two shards, and a new cluster. */
+/** Backs up a cluster with two shards, and creates a new cluster to restore it into. */
 async function backedUp(count: number, valueBytes = 10, shards = 3, nodes = 3) {
   const source = new BackupWorld(2, 1, undefined, { nodes: 1 });
   const keys = source.fill('key:', count, valueBytes);
@@ -29,7 +29,7 @@ async function backedUp(count: number, valueBytes = 10, shards = 3, nodes = 3) {
   };
 }
 
-test('H5 a new cluster of another shape gets keys, databases, settings, rules and users', async () => {
+test('H5 a new cluster with a different topology gets keys, databases, settings, rules and users', async () => {
   const source = new BackupWorld(5, 1);
   const keys = [...source.fill('key:', 500), ...source.fill('{tag}', 5)];
   source.ask(['SELECT', '15'], ['SET', 'far', 'away']);
@@ -213,7 +213,7 @@ test('H7 a restore survives leader failures, and a batch that arrives after it f
   expect([new Set(answers), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
 });
 
-test('H7 a cluster that is too small stays closed, whether it refuses keys or evicts them', async () => {
+test('H7 a cluster that is too small stays closed, whether it rejects keys or evicts them', async () => {
   const { copy, keys, contents } = await backedUp(3000, 10, 1, 1);
   await copy.json('config set memory.maxItems 2500 --yes');
   copy.run(5_000);
@@ -234,7 +234,7 @@ test('H7 a cluster that is too small stays closed, whether it refuses keys or ev
   expect(copy.contents(keys)).toBe(contents);
 });
 
-test('H7 keys with an expiry do not make up for evicted ones, and a rule that gives keys an expiry is no loss', async () => {
+test('H7 keys with a TTL do not mask evicted keys, and keys that get a TTL from a rule do not count as lost', async () => {
   const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
   // The keys that were written last are restored first, and so are evicted first.
   source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
@@ -324,7 +324,7 @@ function setRecord(world: BackupWorld, expected: string, restore: RestoreState |
 
 type StateRequest = ControlMethods['restoreState']['request'];
 
-test('an abort that is confirmed after the restore began its last step is refused, and removes no key', async () => {
+test('an abort that is confirmed after the restore began its last step is rejected, and removes no key', async () => {
   const { copy, keys, contents } = await backedUp(20, 10, 1, 1);
   let before: RestoreState | null = null;
   let answer = '';
@@ -359,7 +359,7 @@ test('a restore that another run has aborted does not report success, and the la
   ]);
 });
 
-test('keys of the cold tier are in a backup, and a restore needs no more memory than they had', async () => {
+test('a backup includes cold tier keys, and a restore needs no more memory for them than the source did', async () => {
   const source = new BackupWorld(1, 5, undefined, { nodes: 1 });
   const copy = new BackupWorld(2, 6, source.store, { nodes: 1 });
   for (const world of [source, copy]) await world.json('config set memory.maxItems 1500 --yes');
@@ -382,7 +382,7 @@ test('a value that is too large for one call is restored in pieces', async () =>
   expect(world.number('STRLEN', 'copy:large')).toBe(2 << 20);
 });
 
-test('H8 an encrypted backup shows no key, and needs its key for everything but the CRCs', async () => {
+test('H8 an encrypted backup reveals no key names, and needs its encryption key for everything but the CRCs', async () => {
   const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const [right, wrong, short] = ['r'.repeat(32), 'w'.repeat(32), 'short'].map((secret) => {
@@ -414,7 +414,7 @@ test('backups and restores require permissions', async () => {
   );
 });
 
-test('a cluster that an import or a follower has not filled yet refuses a backup', async () => {
+test('a backup is rejected while an import or a follower is still filling the cluster', async () => {
   const world = new BackupWorld(1, 5, undefined, { nodes: 1 });
   const { client } = world.network.control(world.loop.owner());
   const setting = { action: 'set', name: 'readOnly', value: 'an import runs [writer 7]' } as const;

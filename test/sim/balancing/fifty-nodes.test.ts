@@ -35,7 +35,7 @@ const CASES: readonly (Omit<ModelOptions, 'nodes'> & { name: string; blocks: num
 ];
 
 test.each(CASES.flatMap((each) => SEEDS.map((seed) => ({ ...each, seed }))))(
-  '50 nodes settle within 20% of an even load after each shift, and stay: $name, seed $seed',
+  '50 nodes settle within 20% of an even load after each shift, and remain stable: $name, seed $seed',
   ({ blocks, flatness, ...options }) => {
     const model = new LoadModel({ ...options, nodes: NODES });
     const prng = new Prng(options.seed).stream('load');
@@ -46,14 +46,14 @@ test.each(CASES.flatMap((each) => SEEDS.map((seed) => ({ ...each, seed }))))(
       for (let made = model.run(20); made.length > 0; made = model.run(20))
         expect((decisions += made.length)).toBeLessThan(4 * NODES);
       expect(model.deviation()).toBeLessThan(0.2);
-      // A node at the edge of the band may cross it by an error of measurement, but nothing moves back and forth.
+      // A node at the edge of the band may cross it because of a measurement error, but nothing moves back and forth.
       model.replaceCoordinator();
       const later = model.run(40).map((text) => /^moving the leader of shard \d+/.exec(text)?.[0] ?? text);
       expect(later.length).toBeLessThanOrEqual(NODES / 10);
       expect(new Set(later).size).toBe(later.length);
       expect(model.deviation()).toBeLessThan(0.2);
     }
-    // Only a new shard can make the numbers of replicas uneven.
+    // Only a new shard can make the replica counts uneven.
     if (options.settings === undefined) expect(model.plannerChanges).toBe(0);
   },
 );

@@ -104,7 +104,7 @@ export class LoadModel {
     });
     this.prng = new Prng(seed);
     this.state = planGenesis({ clusterId: 'model', instances, shards, replicas });
-    // Tests of moves keep the same shards, unless they enable splits.
+    // Automatic splits are off unless a test enables them, so that tests of moves keep the same shards.
     for (const [name, value] of Object.entries({ 'shards.autoSplit': 'off', ...settings }))
       this.apply(encodeSetting(name, value));
     this.balancer = this.createBalancer();
@@ -114,7 +114,7 @@ export class LoadModel {
     return this.state.shards.filter(hasSlots);
   }
 
-  /** In key operations per second. */
+  /** Sets each slot's load, in key operations per second. */
   setLoad(of: (slot: number) => number): void {
     this.loads = new SlotFigures(of);
   }
@@ -228,7 +228,7 @@ export class LoadModel {
     });
   }
 
-  /** What `Coordinator.sweep` does. */
+  /** Mirrors `Coordinator.sweep`. */
   private sweep(): void {
     if (this.plannedFor === this.state) return;
     const leaders = neededLeaders(this.state, this.facts);

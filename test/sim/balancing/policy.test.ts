@@ -23,7 +23,7 @@ function hotNode(load: number, options: Partial<ModelOptions> = {}): LoadModel {
   return model;
 }
 
-test('a node that leads all hot shards gives some away, one at a time, and the planner leaves that alone', () => {
+test('a node that leads all hot shards transfers some leaderships, one at a time, and the planner does not undo that', () => {
   const model = hotNode(10_000);
   expect(model.run(1.5)).toEqual([]);
   const decisions = model.run(60);
@@ -101,7 +101,7 @@ test('replicas are exchanged where no leadership can move, unless rebalancing is
   expect(hotNode(10_000, { ...options, settings: { rebalance: 'manual' } }).run(60)).toEqual([]);
 });
 
-test('a replica that an operator has migrated stays for an hour', () => {
+test('a replica that an operator has migrated is not moved again for an hour', () => {
   const model = new LoadModel({ nodes: 4, shards: 5, replicas: 1 });
   const holding = (node: number) => model.shards.filter((shard) => model.leaderOf(shard) === node);
   const from = must(
@@ -161,7 +161,7 @@ test.each([
   ['data', 1024 * MIB - 1, 0],
   ['load', 0, 50_000],
 ])(
-  'one shard spreads over nine nodes if it has %s, and merges back an hour after that is gone',
+  'one shard spreads over nine nodes if it has enough %s, and merges back an hour after the cause is gone',
   (_, bytes, load) => {
     const model = new LoadModel({ nodes: 9, shards: 1, settings: AUTO });
     expect(model.run(90)).toEqual([]);

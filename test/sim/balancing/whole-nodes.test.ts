@@ -43,7 +43,10 @@ class BalancedWorld extends PlainWorld {
     if (isDone !== undefined) expect(isDone()).toBe(true);
   }
 
-  /** Forty keys in each shard that node 1 leads, and a test of whether those shards all have different leaders now. */
+  /**
+   * Returns forty keys in each shard that node 1 leads, and a function that checks whether those shards now all have
+   * different leaders.
+   */
   keysOfNodeOne(): [keys: string[], isSpread: () => boolean] {
     const hot = this.shards.filter(({ replicas }) => replicas[0]?.node === 1);
     const all = Array.from({ length: 1000 }, (_, i) => `k${i}`);
@@ -68,7 +71,7 @@ test('the leaderships of hot shards move apart, and stay there under a new coord
   expect(world.plans).toEqual([]);
 });
 
-test('a hot replica is exchanged for an idle one, and the planner does not undo that', () => {
+test('a hot replica is exchanged for an idle replica, and the planner does not undo that', () => {
   const world = new BalancedWorld(6, 2, { replicas: 1 });
   const [keys, isSpread] = world.keysOfNodeOne();
   world.read(keys, 90_000, isSpread);
@@ -77,7 +80,7 @@ test('a hot replica is exchanged for an idle one, and the planner does not undo 
   expect(world.plans).toEqual(['rebalance done']);
 });
 
-test('one shard spreads to added nodes by its data, and merges back once the data is gone', () => {
+test('one shard spreads to added nodes because of its size, and merges back once the data is gone', () => {
   const world = new BalancedWorld(1, 3);
   world.set('shards.splitBytes', '4mb');
   const keys = world.fill('k', 400, 1000);
@@ -116,7 +119,7 @@ test('a hot shard splits at the median of its load, and its halves get different
 
 const SPLIT = { action: 'split', group: 1, at: 0, parts: 0, nodes: [], force: false } as const;
 
-test('E229 keys that are linked during the copy abort the split at the seal; the record survives a restart, and moves along', () => {
+test('E229 keys that are linked during the copy abort the split at the seal, and the link survives a restart and a forced split', () => {
   const world = new BalancedWorld(1, 5);
   world.set('shards.copyBytesPerSecondMax', '64kb');
   world.fill('k', 400, 1000);

@@ -8,7 +8,7 @@ export class PoisonedKey {
   /** How often the bug was hit. */
   hits = 0;
   private readonly addresses = new Set<string>();
-  /** A state machine keeps its feed when a snapshot replaces its state. */
+  /** Keyed by feed, because a state machine keeps its feed when a snapshot replaces its state. */
   private readonly owners = new WeakMap<object, { readonly kv: Kv; readonly address: string }>();
   private readonly original = Object.getOwnPropertyDescriptor(
     ShardState.prototype,

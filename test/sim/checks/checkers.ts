@@ -57,7 +57,7 @@ interface ToldEntry {
 
 interface GroupFacts {
   readonly leaders: Map<Term, ReplicaId>;
-  /** By term and index. */
+  /** Keyed by term and index. */
   readonly entries: Map<number, EntryFacts>;
   readonly committed: Map<LogIndex, { term: Term; crc: number }>;
   readonly hashes: Map<LogIndex, { hash: string; who: string }>;

@@ -6,7 +6,7 @@ export interface Search<State> {
   readonly initial: State;
   /** Returns the same key for equivalent states. */
   keyOf(state: State): string;
-  /** Called once for each state. Emits its successors, and returns what is wrong with it, or null. */
+  /** Called once for each state. Emits the state's successors, and returns its violation or null. */
   visit(state: State, emit: Emit<State>): string | null;
 }
 

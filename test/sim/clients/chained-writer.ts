@@ -14,7 +14,7 @@ import { encodeRequest, RespReplies } from './resp-replies.js';
 
 const KEYS = 8;
 const RETRY_MS = 50;
-/** More than a segment, so such a value bypasses the journal. */
+/** Larger than a journal segment, so that the value bypasses the journal. */
 const LARGE_BYTES = SIM_LOG_SIZES.journalBytes / 4 + 1;
 const LARGE_CHANCE = 0.003;
 

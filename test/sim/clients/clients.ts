@@ -28,7 +28,7 @@ export interface ClientWorld {
   readonly connect: (owner: Owner, address: string, handler: StreamHandler) => ByteStream;
   /** The wall clock of the clients' machines. */
   readonly wallMs: () => number;
-  /** Longest pause between two requests. */
+  /** The longest pause between two requests. */
   readonly thinkMsMax: number;
 }
 
@@ -58,7 +58,7 @@ export class UnexpectedReply extends Error {
 }
 
 export class SimConnection {
-  /** True once a write of this connection succeeded since the last `demandWrite`. */
+  /** True once a write on this connection has succeeded since the last `demandWrite`. */
   wroteSince = false;
   readonly owner: Owner;
   private readonly workload: Workload;

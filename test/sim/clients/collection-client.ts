@@ -1,10 +1,10 @@
 /**
- * A simulated client that works on a list, hash, set, sorted set and stream of its own, and compares every reply with a model
- * (collection-model.ts). It sends commands alone, in transactions, in scripts, and in scripts that fail afterwards. Between
- * them it scans a collection page by page.
+ * A simulated client that works on its own list, hash, set, sorted set and stream, and compares every reply with a
+ * model (collection-model.ts). It sends commands individually, in transactions, in scripts, and in scripts that then
+ * fail. Between commands, it scans a collection page by page.
  *
- * A write whose outcome is unknown may still be applied at any time, so the client then continues with new keys. At the end it
- * reads all keys that it ever used. They must be as they were before that write, or after it.
+ * A write whose outcome is unknown may still be applied at any time, so the client then continues with new keys. At the
+ * end, it reads all keys that it ever used. They must match the state either before or after that write.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
@@ -16,7 +16,7 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 
 type Words = readonly string[];
 
-/** No other client uses it. */
+/** No other client uses this database. */
 const DATABASE = '6';
 /** Longer than a node's request timeout. */
 const REPLY_TIMEOUT_MS = 4_000;
@@ -29,7 +29,10 @@ const CALL = 'return redis.call(unpack(ARGV))';
 const CALL_AND_FAIL = "redis.call(unpack(ARGV)) error('on purpose')";
 const MEMBERS = 300;
 
-/** Keys are L, H, S, Z and X, or with a 2 for a second key. m is a member, n and i are numbers, and `*` repeats what follows it. */
+/**
+ * Command templates. L, H, S, Z and X are keys, and a suffix of 2 names a second key of that type. m is a member, n and
+ * i are numbers, and `*` repeats what follows it.
+ */
 const COMMANDS = `
   RPUSH L * m; LPUSH L * m; RPUSH L2 * m; LPOP L n; RPOP L; RPOPLPUSH L L2; RPOPLPUSH L2 L; LINSERT L AFTER m m; LREM L 0 m
   LTRIM L n -2; LTRIM L2 0 150; LINDEX L i; LRANGE L i i; LRANGE L2 0 -1; COPY L L2 REPLACE; DEL L2
@@ -50,7 +53,7 @@ export class CollectionViolation extends Error {
   override readonly name = 'CollectionViolation';
 }
 
-/** Keys with one hash tag. */
+/** Keys that share a hash tag. */
 interface KeySet {
   readonly tag: string;
   readonly model: CollectionModel;
@@ -62,7 +65,7 @@ interface Scan {
   readonly name: string;
   readonly key: string;
   cursor: string;
-  /** The members that have been there since the scan began, and that it hasn't returned yet. */
+  /** The members that have existed since the scan began, and that the scan hasn't returned yet. */
   missing: string[];
 }
 
@@ -186,7 +189,7 @@ export class SimCollectionClient {
     this.setTimer(isQuick ? this.prng.below(THINK_MS_MAX) : AFTER_FAILURE_MS, () => this.send());
   }
 
-  // Requests.
+  // ---- requests ---------------------------------------------------------------------------------------------------------
 
   private nextRequest(): Request {
     const { keys, prng } = this;

@@ -11,10 +11,10 @@ interface Stream {
   pending: Map<string, string>;
 }
 
-/** Replies in no particular order, with the number of elements that belong together. */
+/** Commands whose replies are unordered, with the number of consecutive elements that form one item. */
 const UNORDERED: Readonly<Record<string, number>> = { HGETALL: 2, SMEMBERS: 1, SINTER: 1, SPOP: 1 };
 
-/** Puts the reply to this command into the form in which it is compared. */
+/** Normalizes the reply to this command for comparison. */
 export function canonical([name = '']: readonly string[], reply: Reply): string {
   const width = UNORDERED[name];
   if (width === undefined || !Array.isArray(reply)) return JSON.stringify(reply);

@@ -29,7 +29,7 @@ interface SentRequest extends HostileRequest {
   missingReplies: number;
 }
 
-/** `spansShards`: the keys of one set are in two shards. */
+/** If `spansShards` is true, each key set is spread over two shards. */
 export function createHostileClients(
   world: ClientWorld,
   prng: Prng,
@@ -48,7 +48,7 @@ export function createHostileClients(
 
 export class SimHostileClient {
   readonly owner: Owner;
-  /** The last read after `stop` has succeeded. */
+  /** True once the final read after `stop` has succeeded. */
   idle = false;
   private isStopped = false;
   private stream: ByteStream | null = null;

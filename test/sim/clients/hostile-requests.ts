@@ -13,7 +13,7 @@ export type Command = readonly string[];
 
 export interface KeySet {
   readonly database: number;
-  /** Stays empty. */
+  /** A database that stays empty. */
   readonly spareDatabase: number;
   readonly first: string;
   readonly second: string;
@@ -50,7 +50,7 @@ export function keySet(number: number, spansShards: boolean): KeySet {
 const OVER_BUDGET = /^ERR the request exceeded its (work|memory) budget/;
 const OVER_MEMORY = /^ERR the request exceeded its memory budget/;
 const SCRIPT_ERROR = /^(ERR (?!the request exceeded)|WRONGTYPE )/;
-/** The limit that is reached first depends on the interpreter's charges. */
+/** Any error is accepted, because the interpreter's charges determine which limit is reached first. */
 const ANY_ERROR = /^ERR /;
 
 const SPIN = 'for i = 1, tonumber(ARGV[1]) do end';
@@ -85,7 +85,7 @@ const FAILURES: readonly (readonly [name: string, code: string, error: RegExp])[
   ['failing command', "redis.call('SET')", SCRIPT_ERROR],
 ];
 
-/** More than a shard stores, so that it has to drop scripts. */
+/** Variants per script. In total there are more scripts than a shard can store, so it has to drop some. */
 const SCRIPT_VARIANTS = 3;
 
 export function drawRequest(prng: Prng, keys: KeySet): HostileRequest {

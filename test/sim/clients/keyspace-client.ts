@@ -14,7 +14,7 @@ import { UnexpectedReply, type ClientWorld } from './clients.js';
 import { show } from './resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 
-/** No other client uses them. The last one is never flushed. */
+/** No other client uses these databases. The last database is never flushed. */
 const FIRST_DATABASE = 8;
 const LAST_DATABASE = 14;
 const KEYS_MAX = 60;
@@ -39,7 +39,7 @@ interface Request {
 
 export class SimKeyspaceClient {
   readonly owner: Owner;
-  /** The last KEYS after `stop` was checked. */
+  /** True once the final KEYS after `stop` has been checked. */
   idle = false;
   private isStopped = false;
   private stream: ByteStream | null = null;

@@ -30,7 +30,7 @@ export class NearCache {
   readonly values = new Map<string, number>();
   private readonly asked: string[] = [];
   private readonly conversation: Conversation;
-  /** The replies to HELLO and CLIENT TRACKING. */
+  /** The number of replies to HELLO and CLIENT TRACKING that are still expected. */
   private greetings = 2;
 
   constructor(
@@ -82,7 +82,7 @@ export class NumberSubscriber {
   }
 }
 
-/** Sends a command with the next number each time, at a steady pace, and remembers when each was acknowledged. */
+/** Sends commands with consecutive numbers at a steady rate, and records when each was acknowledged. */
 export class NumberSender {
   sent = 0;
   /** The acknowledged numbers by key, in chronological order, for finding the highest one before a given time. */

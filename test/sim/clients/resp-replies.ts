@@ -6,7 +6,7 @@ export type RespReply =
   | { readonly kind: 'status'; readonly text: string }
   | { readonly kind: 'error'; readonly text: string }
   | { readonly kind: 'int'; readonly value: number }
-  /** null: the nil reply. */
+  /** `text` is null for the nil reply. */
   | { readonly kind: 'bulk'; readonly text: string | null }
   | { readonly kind: 'array'; readonly items: readonly RespReply[] }
   /** A RESP3 push message, which isn't a reply to any command. */

@@ -54,7 +54,7 @@ export interface SdkWorld {
   readonly transport: (owner: Owner) => ClientTransport;
   readonly createEngine: CreateEngine;
   readonly counters: SdkCounters;
-  /** Longest pause between two calls. */
+  /** The longest pause between two calls. */
   readonly thinkMsMax: number;
 }
 
@@ -67,7 +67,7 @@ export class SdkCounters {
   /** Comparisons that succeeded. */
   compared = 0;
   restarts = 0;
-  /** By the code of the error. */
+  /** Failed calls, by error code. */
   readonly codes = new Map<string, number>();
 }
 
@@ -253,7 +253,7 @@ export class SimSdkClient {
       expected: null,
       ttlMs: request.ttlMs,
       callNs: nowNs(loop),
-      // Numbered after the RESP connections.
+      // SDK connections are numbered above the RESP connections.
       connection: 1_000_000 + 1_000 * this.number + this.lives,
       position: this.position++,
       order: isForAnyReplica ? 'none' : 'writes',

@@ -31,9 +31,9 @@ export interface SdkRequest {
   readonly ttlMs: number;
   /** For `cas` and `cad`. */
   readonly expectedVersion?: number;
-  /** A get that asks for the version. */
+  /** True for a get that requests the version. */
   readonly withMeta?: boolean;
-  /** For a get. Defaults to linearizable. */
+  /** Applies only to a get. Defaults to linearizable. */
   readonly freshness?: ReadFreshness;
 }
 
@@ -153,7 +153,7 @@ const KINDS: Readonly<Record<HistoryOp, OperationKind>> = {
   persist: OperationKind.persist,
 };
 
-/** The request as the SDK takes it. */
+/** Converts the request to the SDK's form. */
 export function toClientOperation(
   request: SdkRequest,
   onAnswer: (answer: OperationAnswer) => void,

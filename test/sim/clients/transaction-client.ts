@@ -60,14 +60,14 @@ export class SimTransactionClient {
   /** The number of replies that the current step still needs, and the replies received so far. */
   private missing = 0;
   private replies: RespReply[] = [];
-  /** Acknowledged increments of the pair when the present step began. */
+  /** The pair's acknowledged increments when the current step began. */
   private acknowledgedBefore = 0;
   /** The register as it was read under WATCH. */
   private registerValue = 0;
   /** The connection has sent WATCH, and no EXEC since. If the WATCH failed, the next transaction is aborted, too. */
   private isWatching = false;
   private isStopped = false;
-  /** The last read after `stop` was answered. */
+  /** True once the final read after `stop` has a reply. */
   private hasReadLast = false;
 
   constructor(

@@ -39,13 +39,13 @@ export const PROBES: readonly string[] = slotRanges(16).map(({ firstSlot, lastSl
   }
 });
 
-/** Now and then a value is padded, so that batches, messages and checkpoints differ in size. */
+/** Values are occasionally padded, so that batches, messages and checkpoints vary in size. */
 export const PADDING_BYTES_MAX = 1500;
 
 /** The fraction of requests that are sent as scripts. */
 const SCRIPT_CHANCE = 0.15;
 
-/** The share of requests for a database other than 0, with the same key names. */
+/** The fraction of requests that use the same key names in a database other than 0. */
 const OTHER_DATABASE_CHANCE = 0.2;
 const OTHER_DATABASES = [1, 15] as const;
 
@@ -138,7 +138,7 @@ function put(key: string, value: string, ttlMs: number, ifAbsent: boolean): Requ
   return { op: ifAbsent ? 'put_if_absent' : 'put', database: 0, key, value, ttlMs, parts };
 }
 
-/** Error prefixes that promise that nothing was appended. Everything else is unknown, or fails the run. */
+/** Error prefixes that guarantee that nothing was appended. Any other error is an unknown outcome or fails the run. */
 const DEFINITE = ['TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'OOM', 'MISCONF', 'MOVED'];
 
 /** The cluster version doesn't have scripts yet. */

@@ -23,7 +23,7 @@ function untilComplete(world: FollowingWorld, follower: SimulatedCommand): Promi
   return world.until(() => follower.notes.some((note) => note.startsWith('the copy is complete')));
 }
 
-/** Random writes, deletions and expiries in three databases, until the returned function is called. */
+/** Performs random writes, deletions and expiries in three databases until the returned function is called. */
 function keepWriting(world: FollowingWorld, source: CacheClient): () => Promise<void> {
   const { prng } = world.source;
   let isStopped = false;
@@ -163,7 +163,7 @@ test('I4 promoting a cluster without its source requires force, and reports what
   });
 });
 
-test('the cluster remembers that it followed, however it became writable, until that is reset', () => {
+test('the cluster remembers that it was a follower, however it became writable, until that record is reset', () => {
   const world = new FollowingWorld(7);
   return world.play(async (source, target) => {
     await source.set('a', 'old');
@@ -183,7 +183,7 @@ test('the cluster remembers that it followed, however it became writable, until 
   });
 });
 
-test("a key keeps its time to live when the source's clock is behind", () => {
+test("a key keeps its TTL when the source's clock is behind", () => {
   const world = new FollowingWorld(8);
   const aheadMs = 1_200_000;
   for (const { clock } of world.target.cluster.machines) clock.wallOffsetMs += aheadMs;
@@ -196,7 +196,7 @@ test("a key keeps its time to live when the source's clock is behind", () => {
   });
 });
 
-test('a value that grows beyond one write, and then beyond one message, is copied whole', () => {
+test('a value that outgrows one write, and then one message, is copied completely', () => {
   const world = new FollowingWorld(9);
   const digestOf = async (client: CacheClient): Promise<object> => {
     const [state] = await new BulkClient(client).read(0, [Buffer.from('large')]);

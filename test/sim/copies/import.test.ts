@@ -32,7 +32,7 @@ test('--replace deletes nothing if the pipe is empty or unreadable, but does for
   });
 });
 
-test('an interrupted import of one database does not let the next one empty the others', () => {
+test('an interrupted import of one database does not let the next import empty the other databases', () => {
   const world = new FollowingWorld(2);
   return world.play(async (_source, target) => {
     await target.set('kept', 1);

@@ -1,4 +1,4 @@
-/** The setting `readOnly` and its writer, on real nodes in simulated time. */
+/** The `readOnly` setting and the writer that it exempts, on real nodes in simulated time. */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import { BulkClient, type KeyState } from '../../../src/client/index.js';
@@ -26,7 +26,7 @@ const state = (key: string, value: string, database = 0): KeyState => ({
 });
 
 test(
-  'I1 I2 clients are refused with the reason, and the writer is refused once they are admitted, also under another leader',
+  'I1 I2 client writes are rejected with the reason, and the writer is rejected once clients may write, even under a new leader',
   playing(async (cache, world) => {
     const bulk = new BulkClient(cache);
     await setReadOnly(world, 'a restore is in progress [writer 7]');

@@ -48,7 +48,7 @@ test('a slow disk delays writes and checkpoint loading instead of filling memory
   for (const { writeBytesMax } of disks) expect(writeBytesMax).toBeLessThan(7 * MIB);
 });
 
-test('a write for which the leader frees no memory in time goes to disk, and is not refused', () => {
+test('a write for which the leader cannot free memory in time goes to disk instead of being rejected', () => {
   const { world, machine, ask } = coldNode(undefined, 'max-disk=1gb');
   const limit = { action: 'set', name: 'memory.maxItems', value: '100' } as const;
   world.cluster.call(machine, 'config', limit, () => undefined);

@@ -25,7 +25,7 @@ const UNHEARD: ReplicaObserver = {
   onMap: () => undefined,
 };
 
-/** A fourth machine, with what is on the disk of `original` now. */
+/** Creates a fourth machine with a copy of `original`'s current disk contents. */
 function copyOf(
   world: PlainWorld,
   original: Machine,

@@ -155,7 +155,7 @@ class DiskScene {
     return found;
   }
 
-  /** Checkpoint files of a group, newest first. */
+  /** Returns a group's checkpoint files, newest first. */
   checkpoints(machine: Machine, group: number): string[] {
     const names = machine.disk.names(`/data/checkpoints/g${group}`).filter((name) => name.endsWith('.ckpt'));
     return names

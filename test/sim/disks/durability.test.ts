@@ -1,4 +1,7 @@
-/** The durability campaigns (docs/internals/testing.md): short in CI, and in full with QUORATE_TEST_LENGTH=long, which prints their counts. */
+/**
+ * The durability campaigns (docs/internals/testing.md). CI runs a short version. QUORATE_TEST_LENGTH=long runs them in
+ * full and prints their counts.
+ */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { Marks } from '../checks/marks.js';
@@ -48,7 +51,7 @@ function campaign(
   return counts;
 }
 
-test('E60 E104 power cuts of all nodes in the middle of disk writes lose nothing, and leave no replica suspect', () => {
+test('E60 E104 power loss on all nodes in the middle of disk writes loses nothing, and leaves no replica suspect', () => {
   const counts = campaign(
     1,
     ({ cuts = 0 }) => cuts < CUTS,
@@ -65,8 +68,8 @@ test('E60 E104 power cuts of all nodes in the middle of disk writes lose nothing
   expect(counts['suspect_found']).toBe(0);
 });
 
-test('E58 E62 E103 bit flips on one node of three lose nothing, cause no wrong answer, and are healed', () => {
-  // A flip may hit what is no longer needed, so each place is hit until enough flips were detected.
+test('E58 E62 E103 bit flips on one of three nodes lose nothing, cause no wrong reply, and are repaired', () => {
+  // A flip may hit data that is no longer needed, so each location is hit until enough flips have been detected.
   const isDue = (counts: Counts, place: Place): boolean =>
     (counts[`${place}: flips`] ?? 0) < FLIPS_PER_PLACE ||
     (counts[`${place}: detected`] ?? 0) < FLIPS_PER_PLACE / 4;

@@ -10,7 +10,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 4;
-/** Failures that are closer together count as one. */
+/** Failures that are closer together than this count as one. */
 const APART_MS = 11 * 60_000;
 
 /** Removes batches from the middle of the node's log, so that all its replicas become suspect and are replaced. */

@@ -72,8 +72,8 @@ test('E167 a node that lost its membership with its log never votes again under 
 
 describe('E168 whichever part of its log a node loses, its replicas are replaced or it is rejected with a specific error', () => {
   /**
-   * Batches of the first run: 1 opens the log, 2 has the node's own records, and 3 has its membership and first
-   * replicas.
+   * In the node's first run, batch 1 opens the log, batch 2 has the node's own records, and batch 3 has its membership
+   * and first replicas.
    */
   const losses = [
     { from: 3, count: 1, what: 'the membership alone' },
@@ -81,7 +81,7 @@ describe('E168 whichever part of its log a node loses, its replicas are replaced
     { from: 3, count: Infinity, what: 'all from the membership on' },
     { from: 6, count: 3, what: 'the middle' },
     { from: 10, count: Infinity, what: 'the end' },
-    // No replica is recovered from after a gap, so nothing is left of the node.
+    // No replica is recovered from the batches after a gap, so nothing is left of the node.
     { from: 2, count: 4, what: 'the node id and the membership', isForgotten: true },
     { from: 1, count: 3, what: 'the beginning', refusal: 'LOG_MISSING' },
     { from: 1, count: Infinity, what: 'everything', refusal: 'LOG_MISSING' },
@@ -113,7 +113,7 @@ test('E168 a node is rejected if its state has replicas but lost the drain that 
   const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
   const { cluster } = world;
   const [machine, other] = cluster.machines as [Machine, Machine];
-  // The opening drain, the one with the node's first batches, and another.
+  // Wait for three drains: the opening drain, the drain with the node's first batches, and one more.
   while (machine.disk.storeLogLength(STATE) < 3)
     expect(ask(world, machine, 'SET', KEY, 'kept')).toMatchObject({ text: 'OK' });
   cluster.crash(machine, 'kill');

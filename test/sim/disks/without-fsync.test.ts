@@ -29,7 +29,7 @@ function writeTo(world: PlainWorld): ShardKeys {
   return keys;
 }
 
-/** The two nodes with the group's followers. */
+/** Returns the two nodes that host the group's followers. */
 function followersOf(world: PlainWorld): [Machine, Machine] {
   const leader = world.leaderOf(GROUP);
   return world.cluster.machines.filter((machine) => machine !== leader) as [Machine, Machine];
@@ -66,7 +66,7 @@ test('E173 a process loses nothing if it is killed, or shut down gracefully befo
   expect([killed, stopped].map((machine) => replicaOn(world, machine)?.replica)).toEqual(before);
 });
 
-test('E174 one power loss without fsync loses no acknowledged write, although the leader is away', () => {
+test('E174 one power loss without fsync loses no acknowledged write, even while the leader is unavailable', () => {
   for (let seed = 1; seed <= seedsToPlay(4, 10); seed++) {
     const world = new PlainWorld(SHARDS, seed, { sync: false });
     const { cluster } = world;

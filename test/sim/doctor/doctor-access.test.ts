@@ -4,7 +4,7 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-test('finding users_none, login_optional, tls_off: the cluster is closed step by step', async () => {
+test('finding users_none, login_optional, tls_off: the cluster is secured step by step', async () => {
   const world = await DoctorWorld.settled(2, 35);
   world.accepted.clear();
   vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
@@ -17,7 +17,7 @@ test('finding users_none, login_optional, tls_off: the cluster is closed step by
   vi.stubEnv('QUORATE_USER', 'admin');
   vi.stubEnv('QUORATE_PASSWORD', 'secret');
   expect((await world.examine())?.map(({ kind }) => kind)).toEqual(['tls_off']);
-  // The simulator has no TLS: only the settings change.
+  // The simulator has no TLS, so only the settings change.
   for (const machine of world.three)
     world.restart(machine, { insecure: false, tls: { ...machine.settings.tls, cert: 'node.crt' } });
   await world.untilGone();

@@ -1,4 +1,4 @@
-/** The advice of `quorate doctor` under a simulated load, and whether following it brings what it promises. */
+/** `quorate doctor` advice under a simulated load, and whether following it has the predicted effect. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
@@ -48,7 +48,7 @@ test('finding more_memory, prefix_evicted: the hit rate rises as predicted', asy
   await world.follow(finding);
   world.run(40_000);
   useCache(world, 'user:', 3600, 50);
-  // The estimate is cautious at first: it knows nothing of keys that were evicted before the measurement began.
+  // The estimate is conservative at first, because it ignores keys that were evicted before the measurement began.
   expect(doubled).toBeGreaterThan(before + 20);
   expect(useCache(world, 'user:', 3600, 10)).toBeGreaterThan(doubled - 5);
   await world.untilGone('more_memory', 'prefix_evicted');

@@ -48,7 +48,7 @@ test('finding restore_unfinished: the cluster stays closed across a restart, and
   expect(world.contents(keys)).toBe(source.contents(keys));
 });
 
-test('finding transactions_cross_shard: those of a fast listener are counted, unless they have a common hash tag', async () => {
+test('finding transactions_cross_shard: transactions on a fast listener are counted, unless their keys share a hash tag', async () => {
   const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
   const transfer = (tag: string) => world.ask(['MULTI'], ['INCR', `${tag}a`], ['DECR', `${tag}b`], ['EXEC']);
   const [machine] = world.three;

@@ -12,7 +12,7 @@ function damage(world: DoctorWorld, machine: Machine): void {
   flipValueBit(must(machine.life?.kvs.at(-1), 'a table'), 'key');
 }
 
-test('finding replicas_fenced: the replica is rebuilt by itself, and its node is named', async () => {
+test('finding replicas_fenced: the replica is rebuilt automatically, and its node is named', async () => {
   const world = await DoctorWorld.settled(1, 31);
   const [, machine] = world.three;
   damage(world, machine);

@@ -10,7 +10,7 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
-/** Disk failures that are closer together count as one. */
+/** Disk failures that are closer together than this count as one. */
 const APART_MS = 11 * 60_000;
 
 /** Writes for a while so that the logs aren't empty, then stops all writers. */
@@ -170,7 +170,7 @@ test('finding open_files_few: the node is started with a higher limit', async ()
   await world.untilGone();
 });
 
-test('finding storage_in_memory: status, doctor and INFO name it, and nothing else is wrong', async () => {
+test('finding storage_in_memory: status, doctor and INFO report it, and there are no other findings', async () => {
   const world = MemoryWorld.start(2, 41);
   world.run(5000);
   const findings = (await world.examine()) ?? [];

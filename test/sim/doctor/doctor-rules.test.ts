@@ -11,7 +11,7 @@ async function listed(world: DoctorWorld): Promise<RuleReport[]> {
   return (JSON.parse((await rules(world, 'list --json')).out) as { rules: RuleReport[] }).rules;
 }
 
-/** Writes keys with a charge of 32 bytes each; the prefix has 4 characters. */
+/** Writes keys that are charged 32 bytes each, if the prefix has 4 characters. */
 function fill(world: DoctorWorld, prefix: string, count: number): string {
   const pairs = Array.from({ length: count }, (_, i) => [`${prefix}${1000 + i}`, '12345678']);
   return world.ask(['MSET', ...pairs.flat()]).join();

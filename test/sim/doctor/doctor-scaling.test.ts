@@ -1,4 +1,4 @@
-/** The advice of `quorate doctor` to split and merge shards, and whether following it helps. */
+/** `quorate doctor` advice to split and merge shards, and whether following it helps. */
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

@@ -14,7 +14,7 @@ function loseMajority(world: DoctorWorld, shard: number): Machine[] {
   return gone;
 }
 
-test('finding no_coordinator: a moment later another node coordinates', async () => {
+test('finding no_coordinator: another node becomes the coordinator a moment later', async () => {
   const world = await DoctorWorld.settled(2, 1);
   world.cluster.crash(world.leaderOf(0), 'power');
   const finding = await world.find('no_coordinator', 100);
@@ -188,7 +188,7 @@ test('finding hand_over_stuck: the plan is aborted, and the next one can begin',
   world.until('the copy begins', 10_000, () =>
     world.look()?.plans.at(-1)?.handOver?.sentKeys ? null : 'no keys',
   );
-  // Two of the new shard's nodes have no replica of the old one.
+  // Two of the new shard's nodes have no replica of the old shard.
   const old = world.shard(1).replicas.map(({ node }) => node);
   const gone = world.shard(2).replicas.filter(({ node }) => !old.includes(node));
   for (const { node } of gone) world.cluster.crash(world.machineOf(node), 'power');

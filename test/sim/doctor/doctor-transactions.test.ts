@@ -1,4 +1,4 @@
-/** What operators see of transactions across shards that are stuck or conflict, and whether following the advice helps. */
+/** How stuck or conflicting cross-shard transactions appear to operators, and whether following the advice helps. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { encodeRequest } from '../clients/resp-replies.js';
 import { hasSlot, must, slotOfKey } from '../../../src/base/index.js';
@@ -71,7 +71,7 @@ test('finding transactions_stuck: the locked keys and their home shard are liste
   );
 });
 
-test('finding prefix_conflicts: the prefix with most lock conflicts is placed, and has no more of them', async () => {
+test('finding prefix_conflicts: the prefix with the most lock conflicts is placed, and its conflicts stop', async () => {
   const world = await DoctorWorld.settled(2, 2);
   const [first, second] = [keyIn(world, 1, 'stock:'), keyIn(world, 2, 'stock:')];
   const contend = (): TransactionsResponse => {

@@ -1,4 +1,6 @@
-/** `quorate shard split`, `merge` and `move-slots` as an administrator types them, and what the other commands show of them. */
+/**
+ * `quorate shard split`, `merge` and `move-slots` as an administrator types them, and how other commands report them.
+ */
 import { expect, test } from 'vitest';
 
 import type { HandOverInfo, PlanInfo } from '../../../src/ports/index.js';

@@ -8,7 +8,7 @@ import { MemoryWorld } from '../worlds/memory-world.js';
 
 const WAIT_MS = 60_000;
 
-/** Returns at the very event that makes the node ready. */
+/** Returns right after the event that makes the node ready. */
 function untilReady(world: DoctorWorld, machine: Machine): void {
   world.stepUntil('ready', WAIT_MS, () => world.cluster.status(machine)?.ready === true);
 }
@@ -65,7 +65,7 @@ test('a node that comes back with an empty disk is not ready until the replicas 
   expect(await typeAt(world, first, `node can-stop ${first.nodeId}`)).toMatchObject({ code: 0 });
 });
 
-test('a new cluster takes settings and describes itself as soon as a node is ready', () => {
+test('a new cluster accepts settings and reports its state as soon as a node is ready', () => {
   const world = new DoctorWorld(1, 4, { nodes: 1, isUnfounded: true });
   const [only] = world.three;
   world.cluster.init(() => undefined);
@@ -102,7 +102,7 @@ test('a node that is needed for quorum reports it, and keeps serving until the m
   expect(askRedis(world, first, ['SET', 'key', 'after'])).toBe('OK');
 });
 
-test('a node that holds the last quorum stops within its timeout, and warns of the outage', () => {
+test('the last node that is needed for quorum stops within its timeout, and warns of the outage', () => {
   const world = withOneDown(6);
   const [, second] = world.three;
   stop(world, second);
@@ -118,7 +118,7 @@ test('the last two nodes stop together without waiting for each other', () => {
   expect(two.map(({ life }) => life)).toEqual([null, null]);
 });
 
-test('with two of three nodes down, status and doctor lead with the outage', async () => {
+test('with two of three nodes down, status and doctor report the outage first', async () => {
   const world = withOneDown(8);
   const [first, second] = world.three;
   expect((await typeAt(world, first, 'status')).out).not.toContain('navailable');

@@ -49,7 +49,10 @@ export class Administrators {
     if (machine !== null) this.ask(machine, wish, () => undefined);
   }
 
-  /** A move of an existing replica to a node that has none. Returns null if there is no such move. */
+  /**
+   * Picks a move of an existing replica to a node that has no replica of that shard. Returns null if there is no such
+   * move.
+   */
   private move(prng: Prng, nodes: readonly NodeId[]): Wish | null {
     const { cluster } = this.world;
     const group = prng.pick(cluster.shardIds);

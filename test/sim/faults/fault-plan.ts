@@ -22,7 +22,7 @@ export const SLOW_KINDS = ['remove_node'] as const;
 /** Steps every wall clock by hours and back, so no majority has the correct time. */
 export const SHARED_CLOCK_KINDS = ['clocks_step'] as const;
 
-/** Drawn last, so that existing seeds still produce the same runs. */
+/** These kinds are drawn last, so that existing seeds still produce the same runs. */
 export const LATE_KINDS = ['change_addresses'] as const;
 
 /** Faults that change which shard owns a key. */
@@ -65,7 +65,7 @@ export type FaultKind = (typeof FAULT_KINDS)[number];
 export interface PlannedFault {
   /** The position in the full list, from 1. It doesn't change when other faults are omitted. */
   readonly number: number;
-  /** Relative to the start of the client workload. */
+  /** The fault's time, relative to the start of the client workload. */
   readonly atMs: number;
   readonly kind: FaultKind;
   /** This fault's own random generator. */

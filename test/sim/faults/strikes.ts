@@ -21,7 +21,7 @@ const PATIENCE_MS = 2_500;
 
 export class Strikes {
   private stopped = false;
-  /** Only one strike runs at a time, because a second would disturb the first one's timing. */
+  /** Only one strike runs at a time, because a second strike would disturb the timing of the first. */
   private busy = false;
   private readonly checkers: SafetyCheckers;
 

@@ -1,4 +1,4 @@
-/** What administrators and clients may do to a cluster during a hand-over, and between two. */
+/** What administrators and clients may do to a cluster during and between hand-overs. */
 import { expect, test } from 'vitest';
 
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
@@ -79,7 +79,7 @@ test('a new shard has the cluster version of an upgrade that was finished during
   expect(world.finish(id).state).toBe('done');
 });
 
-test('a merged shard without a majority is explained, and is retired once it has been recovered', async () => {
+test('a merged shard without a majority is reported with an explanation, and is retired once it has been recovered', async () => {
   const world = new ReshardingWorld(1, 5, undefined, { nodes: 5 });
   world.metaAndOtherNodes();
   const homes = world.shard(1).replicas.map(({ node }) => node);

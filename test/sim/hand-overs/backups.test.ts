@@ -21,7 +21,7 @@ function before(world: ReshardingWorld, method: string, act: () => void): void {
   };
 }
 
-test('a merge and a split run during a backup, which has the shards of its cut', async () => {
+test('a merge and a split run during a backup, and the backup has the shards as of its cut', async () => {
   const world = new ReshardingWorld(2, 1);
   const keys = world.fill('key:', 300);
   before(world, 'backupCut', () => {
@@ -36,7 +36,7 @@ test('a merge and a split run during a backup, which has the shards of its cut',
   expect(copy.contents(keys)).toBe(world.contents(keys));
 });
 
-test('E238 a backup inside a paused hand-over has each key once', async () => {
+test('E238 a backup during a paused hand-over has each key once', async () => {
   const world = new ReshardingWorld(2, 3, undefined, { nodes: 1 });
   const keys = world.fill('key:', 300, 1000);
   world.set('shards.copyBytesPerSecondMax', '20kb');
@@ -50,7 +50,7 @@ test('E238 a backup inside a paused hand-over has each key once', async () => {
   expect(copy.contents(keys)).toBe(world.contents(keys));
 });
 
-test('a new restore queues behind a hand-over that waits for another one', async () => {
+test('a new restore queues behind a hand-over that is waiting for another restore', async () => {
   const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
   world.fill('key:', 30);
   await world.json(CREATE);
@@ -70,7 +70,7 @@ test('a new restore queues behind a hand-over that waits for another one', async
   expect(world.number('DBSIZE')).toBe(60);
 });
 
-test('a paused hand-over refuses a restore, and a restore that stalls loses its hold and fails', async () => {
+test('a restore is rejected during a paused hand-over, and a stalled restore stops blocking hand-overs and fails', async () => {
   const world = new ReshardingWorld(1, 3);
   world.fill('key:', 300);
   await world.json(CREATE);

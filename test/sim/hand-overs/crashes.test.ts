@@ -36,7 +36,7 @@ class World extends PlainWorld {
     this.writer.start(machine, 40);
   }
 
-  /** A split, or the merge that undoes it. */
+  /** Returns a request for a split, or for the merge that undoes it. */
   nextWish(): AdminRequest {
     const [, other] = this.cluster.shardIds;
     return other === undefined ? splitting(1, 4000) : merging(1, other);

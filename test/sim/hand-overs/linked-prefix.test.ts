@@ -1,11 +1,11 @@
-/** A refused split names the prefix of the linked keys only to a user who may read them. */
+/** A rejected split reveals the prefix of the linked keys only to a user who may read them. */
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-test('a refusal and a dry run hide a prefix that the user may not read', async () => {
+test('a rejection and a dry run hide a prefix that the user may not read', async () => {
   const world = new ReshardingWorld(1, 1);
   world.ask(['RPUSH', 'acme:a', 'x'], ['LMOVE', 'acme:a', 'acme:b', 'LEFT', 'LEFT']);
   for (const [user, keys, shown] of [

@@ -7,7 +7,7 @@ import { merging, splitting } from './requests.js';
 const MIB = 1024 * 1024;
 const USABLE_BYTES = (4 * MIB * 7) / 8;
 
-/** Checks after every event that no node's budgets add up to more than it has. */
+/** Creates a world that checks after every event that no node's budgets add up to more than its memory. */
 function limitedWorld(seed: number, policy = 'none'): ReshardingWorld {
   const world = new ReshardingWorld(1, seed);
   world.set('eviction.policy', policy);
@@ -46,7 +46,7 @@ test('a split and a merge borrow memory and give it back, and no client notices'
   for (const { settings } of world.three) expect(world.pageAt(settings.http)).not.toContain('shard="2"');
 });
 
-test('a copy that does not fit is refused, and one that clients crowd out is aborted', async () => {
+test('a copy that does not fit is rejected, and a copy whose memory is taken by client writes is aborted', async () => {
   const world = limitedWorld(2);
   world.fillMany('key:', 2000, 1000);
   world.run(5000);
@@ -55,7 +55,7 @@ test('a copy that does not fit is refused, and one that clients crowd out is abo
   world.stepUntil('copying', 20_000, () =>
     world.metric('hand_over_copied_bytes_total').some((bytes) => bytes > 0.6 * MIB),
   );
-  // Each of these commands fails the test if it is refused.
+  // The test fails if any of these commands is rejected.
   world.fillMany('more:', 1200, 1000);
   const plan = world.finish(id);
   expect([plan.state, plan.handOver?.note]).toEqual([
@@ -83,7 +83,7 @@ test('a copy has to fit into memory.maxItems too', () => {
   expect(world.manage(splitting(1, 8192))).toMatch(/REFUSED: .* raise memory.maxItems/);
 });
 
-test('a cache that is always full evicts for the copy, and refuses no write', () => {
+test('a cache that is always full evicts keys for the copy, and rejects no write', () => {
   const world = limitedWorld(3, 'lru');
   world.fillMany('key:', 4000, 1000);
   world.run(5000);
@@ -106,7 +106,7 @@ test('a cache that has filled since its last report loses only a third of its ke
   expect(world.number('DBSIZE')).toBeGreaterThan(0.6 * before);
 });
 
-test('rules neither evict nor refuse because of a hand-over, and cold keys move too', async () => {
+test('a hand-over does not make rules evict keys or reject writes, and cold keys move too', async () => {
   const world = new ReshardingWorld(2, 4);
   await world.json("rules set 'evicting:*' --max-memory 400kb --evict lru --yes");
   await world.json("rules set 'refusing:*' --max-memory 400kb --evict never --yes");
@@ -131,7 +131,7 @@ test('rules neither evict nor refuse because of a hand-over, and cold keys move 
   expect(rules[0]?.coldKeys).toBeGreaterThan(1000);
 });
 
-test('a new shard is read-only, and has its rules, from its first command on', async () => {
+test('a new shard has the read-only setting and the rules from its first command on', async () => {
   const world = new ReshardingWorld(1, 5);
   await world.json("rules set 'f*' --ttl 1h --yes");
   world.run(500);

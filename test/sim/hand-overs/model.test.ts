@@ -1,4 +1,4 @@
-/** Every state of a small model of the hand-over is safe, and none of its rules can be left out. */
+/** Every state of a small hand-over model is safe, and each of the model's rules is necessary. */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { checkModel, RULES, type Bounds, type Rule } from './model.js';
@@ -10,7 +10,7 @@ const BOUNDS: readonly Bounds[] = [
 ];
 
 test.each(BOUNDS.slice(0, seedsToPlay(1, BOUNDS.length)))(
-  'E220 the model has one owner, loses no write and raises versions: %j',
+  'E220 the model always has one owner, loses no write and has increasing versions: %j',
   (bounds) => {
     expect(checkModel(bounds)).toMatchObject({ violation: null, commits: bounds.handOvers });
   },

@@ -33,11 +33,11 @@ export type Rule = keyof typeof RULES;
 
 export interface Bounds {
   readonly handOvers: number;
-  /** Total across all hand-overs. */
+  /** The total number of attempts across all hand-overs. */
   readonly attempts: number;
-  /** Per attempt, before the seal. */
+  /** The number of batches per attempt, before the seal. */
   readonly batches: number;
-  /** Sets, deletions and flushes. */
+  /** The number of sets, deletions and flushes. */
   readonly writes: number;
   readonly leaderChanges: number;
 }
@@ -57,14 +57,14 @@ const UNCHANGED = -1;
 const TOKEN_BASE = 8;
 
 interface Batch {
-  /** A digest of all batches so far, which the next read names. */
+  /** A digest of all batches so far. The next read must include it. */
   readonly token: number;
   readonly item: number;
-  /** 0 except in the last batch. */
+  /** This is 0 except in the last batch. */
   readonly lastVersion: number;
 }
 
-/** Exists only in a leader's memory. */
+/** A cursor exists only in a leader's memory. */
 interface Cursor {
   readonly number: number;
   readonly batch: Batch;
@@ -88,7 +88,7 @@ interface Attempt {
   readonly epoch: number;
   readonly batches: readonly Batch[];
   readonly acknowledged: number;
-  /** The number of the first batch that is read after the seal was acknowledged; 0 before. */
+  /** The number of the first batch that is read after the seal was acknowledged, or 0 until then. */
   readonly lastNumber: number;
   readonly hasSentSeal: boolean;
 }
@@ -98,7 +98,7 @@ interface State {
   readonly epochs: readonly { readonly owner: Side; readonly isAttempt: boolean }[];
   readonly handOvers: number;
   readonly shards: readonly [Shard, Shard];
-  /** A former leader that hasn't noticed, and still answers reads of batches. */
+  /** A deposed leader that hasn't noticed yet, and still serves batch reads. */
   readonly deposed: Shard | null;
   readonly attempts: readonly Attempt[];
   readonly writes: number;

@@ -1,4 +1,4 @@
-/** Popped elements return to their key although it has moved to another shard (docs/internals/spec.md, Z6). */
+/** Popped elements are put back even if their key has moved to another shard (docs/internals/spec.md, Z6). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
@@ -9,10 +9,10 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { merging } from './requests.js';
 
-/** The shard of the key `q`, which is merged into the other one. */
+/** The shard that has the key `q`. It is merged into the other shard. */
 const SOURCE = 2;
 const TARGET = 1;
-/** Too large for the socket of a client that doesn't read, so its pop stays unwritten. */
+/** Too large for the socket buffer of a client that doesn't read, so the pop's reply is never fully written. */
 const LARGE = 'x'.repeat(400_000);
 
 function setUp(seed: number, redelivers: boolean) {
@@ -48,7 +48,7 @@ test.each([
   ['committed', false],
   ['committed', true],
 ] as const)(
-  'a client closes when the hand-over is %s: its elements return once (redeliver: %s)',
+  'a client disconnects when the hand-over is %s: its elements are put back once (redeliver: %s)',
   (step, redelivers) => {
     const { world, client, list, untilRetired } = setUp(1, redelivers);
     world.beginHandOver(merging(TARGET, SOURCE));

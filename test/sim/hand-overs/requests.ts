@@ -1,7 +1,7 @@
-/** Requests for hand-overs, as the `manage` call takes them. */
+/** Builds hand-over requests for the `manage` call. */
 import type { AdminRequest } from '../../../src/ports/index.js';
 
-/** With `at` 0 the cluster chooses the slot. */
+/** If `at` is 0, the cluster chooses the slot. */
 export function splitting(group: number, at = 0): AdminRequest {
   return { action: 'split', group, at, parts: 0, nodes: [], force: true };
 }

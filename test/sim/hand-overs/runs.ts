@@ -18,7 +18,7 @@ const BUSY = {
 const AIMED: readonly FaultKind[] = ['hand_over', 'hand_over', 'strike_hand_over'];
 
 export const HAND_OVER_RUNS = {
-  /** Nothing else goes wrong, so there are many hand-overs. */
+  /** There are no other faults, so many hand-overs complete. */
   calm: { faults: ['hand_over'], swarm: { ...BUSY, faultsPerSecond: 10 } },
   /** A few keys are copied slowly, so clients encounter stray keys, and flush keys that were already copied. */
   slow: {
@@ -26,7 +26,7 @@ export const HAND_OVER_RUNS = {
     swarm: { ...BUSY, hasCollections: false, thinkMsMax: 120, copySpeed: '8kb' },
   },
   aimed: { faults: AIMED, swarm: BUSY },
-  /** Replicas move meanwhile, get snapshots, and pause in the middle of entries. */
+  /** Replicas also move, receive snapshots, and pause in the middle of entries. */
   moving: {
     faults: [...AIMED, ...AIMED, 'administer', 'transfer', 'long_crash', 'bad_network'],
     swarm: { ...BUSY, nodes: 4, hasHostileClients: true, hasRules: true },

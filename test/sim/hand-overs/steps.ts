@@ -5,7 +5,10 @@ import type { SafetyCheckers } from '../checks/checkers.js';
 import type { ShardFacts } from '../checks/key-owners.js';
 import type { Machine, SimCluster } from '../world/cluster.js';
 
-/** Finer than a plan's phases. Each begins when the first replica applies the entry that causes it. */
+/**
+ * Steps are more fine-grained than a plan's phases. A step begins when the first replica applies the entry that causes
+ * it.
+ */
 export const STEPS = [
   'creating',
   'beginning',
@@ -42,11 +45,14 @@ export function currentStep({ truth: { state }, owners }: SafetyCheckers): Step 
   return taking.some(({ hasReceived }) => hasReceived) ? 'copying' : 'beginning';
 }
 
-/** The running machines in this role: for `source` and `target` the leader, and for `followers` one of each shard. */
+/**
+ * Returns the running machines in this role. `source` and `target` mean that shard's leader, and `followers` means one
+ * follower of each shard.
+ */
 export function machinesOf(participant: Participant, cluster: SimCluster, state: MetaState): Machine[] {
   const up = cluster.machines.filter(({ life }) => life !== null);
   const handOver = state.plans.findLast((plan) => plan.handOver !== undefined)?.handOver;
-  // A placement has all other shards on one side.
+  // In a placement, one side consists of all other shards.
   const anyBut = (id: GroupId): GroupId => state.shards.find((shard) => shard.id !== id)?.id ?? id;
   const source = handOver?.source || anyBut(handOver?.target ?? 0);
   const target = handOver?.target || anyBut(source);
@@ -54,7 +60,7 @@ export function machinesOf(participant: Participant, cluster: SimCluster, state:
     up.filter(({ nodeId }) =>
       state.shards.find(({ id }) => id === group)?.replicas.some(({ node }) => node === nodeId),
     );
-  // A new shard has no leader yet, and its first replica is to become one.
+  // A new shard has no leader yet, so use its first replica, which is the preferred leader.
   const leader = (group: GroupId): Machine[] => [...cluster.leaders(group), ...holders(group)].slice(0, 1);
   const leaders = [META_GROUP, source, target].flatMap(leader);
   const bystander = (machines: Machine[]): Machine[] =>

@@ -1,4 +1,4 @@
-/** The readers of the change feed while shards split and merge: watches, near caches, Redis clients' messages, and `follow`. */
+/** Change feed readers while shards split and merge: watches, near caches, messages to Redis clients, and `follow`. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -36,7 +36,7 @@ async function handOver(
   expect(world.plan(id)?.state).toBe('done');
 }
 
-/** Takes the events that have come, as `key version` or as their type, and groups them by key. */
+/** Collects the events received so far, formatted as `key version` or as their type, and groups them by key. */
 async function eventsOf(watch: Watch): Promise<string[]> {
   await watch.ready({ deadline: '60s' });
   const iterator = watch[Symbol.asyncIterator]();
@@ -98,7 +98,7 @@ test.for(Array.from({ length: seedsToPlay(2, 30) }, (_, i) => i + 1))(
         expect(ofKey.length).toBeGreaterThan(30);
         for (const watches of [open, resumed]) {
           expect(await Promise.all(watches.map(eventsOf))).toEqual([byKey(written), ofKey]);
-          // Only the shard that is left.
+          // The position covers only the remaining shard.
           expect(watches.map(({ position }) => position.split('_').length)).toEqual([3, 3]);
         }
       },
@@ -108,7 +108,7 @@ test.for(Array.from({ length: seedsToPlay(2, 30) }, (_, i) => i + 1))(
 );
 
 test(
-  'E226 a watch gets resync if a shard was retired before it had read it, and none if it had',
+  'E226 a watch gets resync only if a shard was retired before the watch had read all of its events',
   playing(
     async (cache, world) => {
       world.set('shards.retireAfterMs', '3000');
@@ -130,7 +130,7 @@ test(
 );
 
 test(
-  'a near cache keeps its bound although it never learns of the new shard, and its watch stalls there',
+  'a near cache keeps its staleness bound even if it never learns of the new shard and its watch stalls',
   playing(
     async (other, world) => {
       const transport = world.network.cacheTransport(world.loop.owner());
@@ -164,7 +164,7 @@ test(
       const read = rows.get(id);
       isMapFrozen = false;
       expect(await read).toBe('new');
-      // That read began with the old map.
+      // The previous read began with the old map.
       await other.namespace('rows').set(id, 'newer');
       await world.sleep(1000);
       expect(await rows.get(id)).toBe('newer');
@@ -204,7 +204,7 @@ test('Redis clients are notified of each write, and of nothing else', () => {
   }
 });
 
-test('a follower stays equal while both clusters split and merge, and copies again only what overlaps a hand-over', () => {
+test('a follower stays in sync while both clusters split and merge, and recopies only what overlaps a hand-over', () => {
   const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const world = new FollowingWorld(1);
@@ -234,7 +234,7 @@ test('a follower stays equal while both clusters split and merge, and copies aga
     await untilEqual();
     expect((await target.getEntry('old0'))?.version).toBe(version);
 
-    // The flush has events in a shard that is gone when the follower reads them.
+    // The flush's events are in a shard that no longer exists when the follower reads them.
     follower.kill();
     await source.clear({ locks: true });
     await handOver(world.source, merging(1, 4), () => write('c', '1'));

@@ -1,4 +1,4 @@
-/** Watches, scans and locks of whole SDK clients, while random hand-overs run and faults are aimed at them. */
+/** Watches, scans and locks on complete SDK clients, during random hand-overs with targeted faults. */
 import { expect, test } from 'vitest';
 import { QuorateError } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
@@ -65,7 +65,7 @@ const RUNS = Array.from({ length: seedsToPlay(2, 60) }, (_, i) => ({
 }));
 
 test.each(RUNS)(
-  'E220 watches have no gaps, scans are complete and fencing tokens rise ($kind, seed $seed)',
+  'E220 watches have no gaps, scans are complete and fencing tokens increase ($kind, seed $seed)',
   async ({ seed, kind }) => {
     const world = new CacheWorld({ seed, shards: 2, nodes: 4 });
     const { prng } = world;

@@ -1,13 +1,13 @@
 /**
- * A container without a volume restarts repeatedly, each time as a new node at the same addresses. Its earlier members
- * hold no replicas and are forgotten.
+ * A container without a volume restarts repeatedly, each time as a new node at the same addresses. The nodes that it
+ * ran as earlier hold no replicas, so the cluster forgets them.
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const RESTARTS = 12;
 
-test('E144 members that are gone and hold nothing are forgotten; one that comes back joins as a new node', () => {
+test('E144 members that are gone and hold no replicas are forgotten, and rejoin as new nodes if they return', () => {
   const world = new PlainWorld(1, 91);
   const { cluster } = world;
   const first = cluster.add();

@@ -30,13 +30,13 @@ class InventedReports extends PlainWorld {
     return { configurationVersion: version, highestId, replicas };
   }
 
-  /** Replicas of the shard that nodes hold. */
+  /** The number of the shard's replicas that exist on nodes. */
   get held(): number {
     const statuses = this.cluster.machines.map(({ life }) => life?.node.status().replicas ?? []);
     return statuses.flat().filter(({ group }) => group === GROUP).length;
   }
 
-  /** Replicas of the shard that the map has. */
+  /** The shard's replicas according to the map. */
   get mapped(): GroupMembers['replicas'] {
     return membersOf(this.checkers.truth.state ?? EMPTY_META, GROUP)?.replicas ?? [];
   }

@@ -38,7 +38,7 @@ class Administrator {
   }
 }
 
-/** Node that does not lead the meta group. */
+/** Returns a node that doesn't lead the meta group. */
 function follower(world: PlainWorld): Machine {
   const leader = world.leaderOf(0);
   return world.cluster.machines.find((machine) => machine !== leader) as Machine;

@@ -50,7 +50,7 @@ test('E140 one of two independent recoveries steps down and reports what is lost
     world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
     expect(lost()).toHaveLength(1);
     expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is now [78]00000/);
-    // And the three of them make up one meta group again.
+    // The three nodes form a single meta group again.
     world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 3);
     expect(world.cluster.failure).toBeNull();
   }

@@ -8,7 +8,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 import { SCRYPT_MS } from '../../support/access.js';
 
 class UsersWorld extends PlainWorld {
-  /** Every user's password is its name. `result` becomes `ok`, or the code of the failure. */
+  /** Every user's password is the same as the user name. `result` becomes `ok` or the error code. */
   send<M extends ControlMethod>(at: Machine, user: string, method: M, request: ControlMethods[M]['request']) {
     const { client } = this.network.control(this.loop.owner());
     const call = { result: '', response: null as ControlMethods[M]['response'] | null };
@@ -31,7 +31,7 @@ class UsersWorld extends PlainWorld {
     return calls.map(({ result }) => result);
   }
 
-  /** The different answers that the user gets from the running nodes. */
+  /** Returns the distinct responses that the user gets from the running nodes. */
   everywhere(user: string): string[] {
     const running = this.cluster.machines.filter(({ life }) => life !== null);
     return [...new Set(this.results(...running.map((machine) => this.send(machine, user, 'status', {}))))];
@@ -53,7 +53,7 @@ test('concurrent changes from several nodes are all kept, and each takes effect 
   }
 });
 
-test('a change whose coordinator loses power is kept if it was acknowledged, and is the same at all nodes', () => {
+test('a change whose coordinator loses power is kept if it was acknowledged, and all nodes agree on it', () => {
   const world = new UsersWorld(1, 6);
   const { cluster } = world;
   const seen = new Set<string>();

@@ -1,4 +1,4 @@
-/** The cluster's events in a simulated cluster: what is recorded, that it is recorded once, and what it costs. */
+/** Cluster events in a simulated cluster: what is recorded, that it is recorded only once, and what recording costs. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { META_GROUP } from '../../../src/base/index.js';
 import type { ClusterEvent, EventsResponse } from '../../../src/ports/index.js';
@@ -30,7 +30,7 @@ function metaIndex(world: DoctorWorld): number {
   return replicas.find(({ group }) => group === META_GROUP)?.lastIndex ?? NaN;
 }
 
-test('starts, ends, settings, moves, checkpoints, full disks and alerts are listed once', async () => {
+test('node starts and exits, settings, moves, checkpoints, full disks and alerts are listed once', async () => {
   const world = await DoctorWorld.settled(2, 1);
   const type = (words: string): Promise<unknown> =>
     world.type(`quorate ${words} --yes --endpoint ${firstUp(world).settings.grpc}`);
@@ -104,7 +104,7 @@ test('events survive a power loss, and can be read while the meta group has no m
   expect(after.events.filter(({ kind }) => kind === 'node_started')).toHaveLength(3);
 });
 
-test('many elections make few entries, and an idle cluster makes none', async () => {
+test('many elections produce few entries, and an idle cluster produces none', async () => {
   const world = await DoctorWorld.settled(96, 3);
   const [index, { lastId }] = [metaIndex(world), await eventsAt(world)];
   world.cluster.crash(world.three[2], 'kill');

@@ -1,4 +1,4 @@
-/** Hot keys, big keys, the load of slots, slow commands and clients of a simulated cluster, and who may see the names of keys. */
+/** Hot keys, big keys, slot load, slow commands and clients in a simulated cluster, and who may see key names. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { decodeUtf8, encodeUtf8, slotOfKey, type Counter } from '../../../src/base/index.js';
 import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
@@ -35,7 +35,7 @@ function call<M extends ControlMethod>(
   return answers[0] as ControlMethods[M]['response'];
 }
 
-test('each use of a key counts once, at whichever node and inside whatever command', async () => {
+test('each use of a key counts once, regardless of the node and the command', async () => {
   const world = await DoctorWorld.settled(6, 1);
   world.ask(...times(9, 'INCR', 'counter'), ...times(7, 'GET', 'counter'), ...times(5, 'GET', 'absent'));
   world.ask(
@@ -84,7 +84,7 @@ test('big keys are found after a restart, and with a node that is down', async (
   ]);
 });
 
-test('slow commands and clients of all nodes are listed; names only for those who may read them', async () => {
+test('slow commands and clients are listed for all nodes, and key names are shown only to users who may read them', async () => {
   const world = await DoctorWorld.settled(2, 3);
   world.ask(['CONFIG', 'SET', 'slowlog-log-slower-than', '0'], ['CLIENT', 'SETNAME', 'shop']);
   world.ask(['SET', 'open:1', 'a']);
@@ -142,7 +142,7 @@ test('with many keys and prefixes, the estimate is close and the list is bounded
   expect(rows.reduce((sum, { keys }) => sum + keys, 0) / 30_000).toBeCloseTo(1, 1);
 });
 
-test('metrics report only the prefixes in metrics.prefixes and those of rules', async () => {
+test('metrics report only the prefixes in metrics.prefixes and the prefixes that have rules', async () => {
   const world = await DoctorWorld.settled(4, 6);
   const totals = (name: string): Record<string, number> => {
     const sums: Record<string, number> = {};

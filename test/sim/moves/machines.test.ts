@@ -1,4 +1,4 @@
-/** Nodes that are the processes of one server: they count as one machine, share its memory, and can come and go. */
+/** Nodes that are processes of the same server count as one machine, share its memory, and can be added and removed. */
 import { expect, test } from 'vitest';
 import { MACHINE_LABEL } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
@@ -9,7 +9,10 @@ import { nodeUnderTest } from '../worlds/node-under-test.js';
 const SHARDS = 6;
 const MEMORY_BYTES = 96 * 1024 * 1024;
 
-/** `servers`: one letter for each node. Nodes whose address is in `leaving` ask to be removed. */
+/**
+ * `servers` has one letter per node, which identifies its server. Nodes whose address is in `leaving` request their own
+ * removal.
+ */
 function start(servers: string, seed: number, leaving = new Set<string>()): PlainWorld {
   const world = new PlainWorld(SHARDS, seed, {
     nodes: servers.length,
@@ -42,7 +45,7 @@ function init(world: PlainWorld, replicas: number): string {
   return answer;
 }
 
-/** For each group, the meta group first: the servers of its replicas. */
+/** Returns the servers that host each group's replicas, starting with the meta group. */
 function serversOf({ nodes, shards }: ClusterResponse): string[] {
   const serverOf = (node: number): string => nodes.find(({ id }) => id === node)?.labels[0]?.at(-1) ?? '?';
   return shards.map(({ replicas }) =>
@@ -92,13 +95,13 @@ test('a dead process is replaced on its own machine, and a dead machine is not r
   expect(world.ask(['SET', 'key', 'value']).join()).toContain('OK');
 });
 
-test('a machine alone gets a third process, and loses two: keys and memory shares stay', () => {
+test('a single machine gains a third process and then loses two, and keeps its keys and its total memory', () => {
   const leaving = new Set<string>();
   const world = start('aa', 3, leaving);
   expect(init(world, 1)).toBe('');
   const keys = Array.from({ length: 40 }, (_, i) => `key-${i}`);
   world.ask(...keys.map((key) => ['SET', key, key]));
-  // An eighth of the limit is kept for overhead. A share may be a tenth off before it is written again.
+  // An eighth of the limit is reserved for overhead. A share may be off by 10% before it is updated.
   const expectWholeMemoryShared = (): void => {
     const shared = (world.checkers.truth.state?.shares ?? []).reduce(
       (sum, { bytesMax }) => sum + bytesMax,
@@ -122,7 +125,7 @@ test('a machine alone gets a third process, and loses two: keys and memory share
   for (const { settings } of others) leaving.add(settings.grpc);
   world.cluster.wasRemoved = () => true;
   for (const node of world.cluster.machines) restart(world, node, 'a', 1);
-  for (const node of others) node.isLeftOut = true; // once it has ended
+  for (const node of others) node.isLeftOut = true; // once it has exited
   until(world, 'removed', ({ nodes }) => nodes.map(({ state }) => state).join() === 'up,removed,removed');
   world.until('ended', 10_000, () => (others.every(({ life }) => life === null) ? null : 'they run'));
   expect(world.cluster.status(first)?.replicas).toHaveLength(SHARDS + 1);

@@ -11,7 +11,7 @@ const SHARD = 1;
 /** The interval at which a leader checks its own hand-over, allowing for 0.1% clock drift. */
 const LOOK_MS = 5.1;
 
-/** The shard's leader, one that follows it, and a node without a replica of it. */
+/** Returns the shard's leader, a follower, and a node that has no replica of the shard. */
 function partsOf(world: CountingWorld): { leader: Machine; follower: Machine; other: Machine } {
   const leader = world.leaderOf(SHARD);
   const holders =
@@ -44,7 +44,7 @@ function told(world: CountingWorld, gauge: string): number | undefined {
 
 /** Measures how long the shard's leader pauses writes for a leadership transfer. */
 function watchPause(world: CountingWorld, leader: Machine): () => number {
-  // No other group's log is as long.
+  // Identify the shard by its log length, because no other group's log is as long.
   const length = world.gaugesOf(leader)[`raft_commit_index ${SHARD}`];
   const raft = leader.rafts.find(({ role, commit }) => role === 'leader' && commit === length);
   if (raft === undefined) throw new Error('it leads nothing');

@@ -69,7 +69,7 @@ function filesOf({ disk }: Machine): string[] {
   return disk.filesBelow(`/data/checkpoints/g${GROUP}`);
 }
 
-/** Bytes that the machine has received of the checkpoint in flight. */
+/** Returns how many bytes of the in-flight checkpoint the machine has received. */
 function receivedOf({ life }: Machine): number {
   const replica = life?.node.status().replicas.find(({ group }) => group === GROUP);
   return replica?.snapshotIn?.receivedBytes ?? 0;
@@ -244,7 +244,7 @@ test('E81 replaying all messages and orders of a move, during and after the move
     expect(holdersOf(after)).not.toContain(ends.to.nodeId);
     witnesses.check(50);
     witnesses.stop();
-    // Leaderships go back to where they belong.
+    // Leaderships return to their preferred nodes.
     world.run(8_000);
     const before = statesOf(world);
     expect(before.length).toBe(3);
@@ -255,7 +255,7 @@ test('E81 replaying all messages and orders of a move, during and after the move
   }
 });
 
-test('E83 a node that missed the move of a shard sends its clients to the right place at once, and gets the newer map', () => {
+test('E83 a node that missed a shard move routes its clients correctly right away, and gets the newer map', () => {
   const world = new PlainWorld(SHARDS, 41, { nodes: 5 });
   world.run(15_000);
   const { from, to } = endsOf(world);

@@ -12,7 +12,7 @@ function replicasOf(cluster: ClusterResponse): number[] {
   return cluster.nodes.map(({ replicas }) => replicas);
 }
 
-test('a node that joins gets its share by itself, and writers notice nothing', () => {
+test('a node that joins gets its share of replicas automatically, and writers are unaffected', () => {
   const world = new PlainWorld(SHARDS, 7);
   world.write();
   world.cluster.add();
@@ -20,7 +20,7 @@ test('a node that joins gets its share by itself, and writers notice nothing', (
     ({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 3),
   );
   expect(cluster.plans.map(({ kind, state }) => [kind, state])).toEqual([['rebalance', 'done']]);
-  // It leads its share once it has run for a while.
+  // The new node gets its share of leaderships once it has run for a while.
   world.until('leaderships are even', 15_000, () => {
     const leaders = world.look()?.nodes.map((node) => node.leaders) ?? [0, Infinity];
     return Math.max(...leaders) - Math.min(...leaders) <= 1 ? null : leaders.join();
@@ -28,7 +28,7 @@ test('a node that joins gets its share by itself, and writers notice nothing', (
   world.checkWriters();
 });
 
-test('a node is drained and removed under load; the last ones that are needed stay', () => {
+test('a node is drained and removed under load, but the last nodes that are needed cannot be removed', () => {
   const world = new PlainWorld(SHARDS, 8, { nodes: 4 });
   world.write();
   const looked = world.manage({ action: 'drain', node: 2 }, true) as ManageResponse;

@@ -14,7 +14,7 @@ const BETWEEN_MS = 100;
 /** Time for leaders to reach their preferred nodes. */
 const BALANCED_MS = 1_500;
 
-/** Keys of the group that is moved. */
+/** Returns keys in the group whose leadership is transferred. */
 function keysOf(count: number): string[] {
   const last = Math.floor(16384 / SHARDS);
   const keys: string[] = [];

@@ -15,7 +15,7 @@ export interface Attempt {
 export interface Played {
   readonly seed: number;
   readonly caught: Catch | null;
-  /** Why the run ended early; null when it passed. */
+  /** Why the run failed, or null if it passed. */
   readonly failure: string | null;
 }
 

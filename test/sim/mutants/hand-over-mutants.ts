@@ -25,7 +25,7 @@ const SLOW: ArenaOptions = {
 const COMMANDS = 'src/kv/requests/hand-over-commands.ts';
 const STATE = 'src/kv/state/shard-state.ts';
 
-/** The coordinator would notice a wrong copy, and begin another attempt. */
+/** Removes the coordinator's comparison, which would detect an incorrect copy and start another attempt. */
 const COMPARISON: Edit = {
   file: 'src/coordinator/hand-overs/attempt.ts',
   find: 'if (received.equals(sent)) return',

@@ -61,7 +61,7 @@ export async function hunt(tree: string, options: HuntOptions): Promise<HuntResu
   return { caught, played, seconds: (performance.now() - beginMs) / 1000, uncaught, lastUncaught };
 }
 
-/** Null if the child finished. Otherwise, the reason why it didn't. */
+/** Resolves to null if the child finished, or otherwise to the reason why it didn't. */
 function runChild(
   tree: string,
   attempt: Attempt,

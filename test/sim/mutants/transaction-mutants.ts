@@ -6,7 +6,7 @@ import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { ArenaOptions, Edit, Mutant } from './mutant.js';
 
-/** Many conflicts, and hardly any other client. */
+/** Many conflicts, and hardly any other clients. */
 const BUSY = {
   kind: 'node',
   faults: ['transfer'],
@@ -39,7 +39,9 @@ const CUT_TAKER = 'src/node/backup/cut-taker.ts';
 const WRITE_PAUSES = 'src/node/backup/write-pauses.ts';
 const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
 
-/** No outcome may depend on when a leader resolves a lock. Doing it at once makes the race with the driver common. */
+/**
+ * No outcome may depend on when a leader resolves a lock. Resolving immediately makes the race with the driver common.
+ */
 const EAGER_RESOLVE: Edit = {
   file: RESOLVER,
   find: 'RESOLVE_AFTER_MS = 1500;',
@@ -224,7 +226,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     file: CUT_TAKER,
     find: 'if (now?.index !== position.index || now.term !== position.term)',
     replace: 'if (now === undefined)',
-    // The pause makes it rare that a shard moves, so each node begins it 100 ms after the one before.
+    // Shards rarely advance during the write pause, so these edits make each node start its pause 100 ms after the
+    // previous node.
     without: [
       { file: CUT_TAKER, find: 'next(second, timeMs);', replace: 'next(first, timeMs);' },
       {

@@ -62,7 +62,7 @@ const RULES_BROKEN = [
 /** Like `judgeNodeRun`, for arenas whose checkers throw an error that names a rule. */
 export function judgeThrown(error: unknown): Catch | null {
   if (!(error instanceof Error)) return null;
-  // A scenario's own expectation. The product's assertions are InvariantErrors.
+  // An AssertionError comes from a scenario's own expectations. Product assertions throw InvariantError.
   if (error.name === 'AssertionError')
     return { checker: 'scenario', what: error.message.replace(/\s+/g, ' ').slice(0, WHAT_SHOWN_MAX) };
   if (error.name === 'TransactionViolation') return judgeNodeRun(String(error));

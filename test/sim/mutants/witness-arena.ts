@@ -1,8 +1,9 @@
 /**
- * Directed scenarios for witnessed reads (docs/decisions/0101-fewer-rounds.md), with whole nodes. In each one, a leader has been
- * replaced without knowing it, and its successor has overwritten a key. Then a node whose replica must not count as a witness
- * forwards a read of that key to the old leader. Random runs rarely get there, because a leader that is cut off soon steps down.
- * Here its clock runs slowly, which must not matter to reads without a lease.
+ * Scripted scenarios for witnessed reads (docs/decisions/0101-fewer-rounds.md), on complete nodes. In each scenario, a
+ * leader has been deposed without knowing it, and its successor has overwritten a key. A node whose replica must not
+ * count as a witness then forwards a read of that key to the old leader. Random runs rarely reach this state, because a
+ * partitioned leader soon steps down. Here, the leader's clock runs slowly, which must not affect reads without a
+ * lease.
  */
 import assert from 'node:assert/strict';
 
@@ -15,7 +16,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const GROUP = 1;
 const SLOW_RATE = 0.02;
-/** By then every node has stored its leader hints, and uses them after a restart. */
+/** After this long, every node has stored its leader hints, and uses them after a restart. */
 const HINTS_STORED_MS = 6000;
 const WAIT_MS_MAX = 10_000;
 const WATERMARK = '/data/WATERMARK';

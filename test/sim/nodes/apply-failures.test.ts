@@ -57,7 +57,7 @@ test.each(SOME.flatMap(([name, pick]) => SEEDS.map((seed) => [name, seed, pick] 
   },
 );
 
-test('every replay honors a skip, also with a fixed build and on a new node', () => {
+test('every replay honors a skip, even with a fixed build or on a new node', () => {
   const world = start(bug, 4);
   bug.plantOn(...world.three);
   sendPoisonedEntry(world);
@@ -67,7 +67,7 @@ test('every replay honors a skip, also with a fixed build and on a new node', ()
     'a machine',
   );
   const answer = skip(world, halt);
-  // It has answered the survey, and never stores the decision.
+  // The node crashes after it has responded to the survey, but before it stores the decision.
   world.stepUntil('decided', WAIT_MS, () => world.checkers.truth.state?.skipped !== undefined);
   world.cluster.crash(down, 'power');
   expect(answer()).toBe('skipped');
@@ -88,7 +88,7 @@ test('every replay honors a skip, also with a fixed build and on a new node', ()
   expectSkipped(world, added);
 });
 
-test('a skip is rejected while a replica is unreachable, unless that replica is given up', () => {
+test('a skip is rejected while a replica is unreachable, unless that replica is abandoned', () => {
   const world = start(bug, 5);
   const down = must(followersOf(world).at(-1), 'a follower');
   const others = world.three.filter((machine) => machine !== down);
@@ -108,7 +108,7 @@ test('a skip is rejected while a replica is unreachable, unless that replica is 
   expect(replicaOn(world, down)?.replica).toBeGreaterThan(3);
 });
 
-test('a restart with a fixed build applies the entry, and the others are rebuilt', () => {
+test('a restart with a fixed build applies the entry, and the other replicas are rebuilt', () => {
   const world = start(bug, 6);
   bug.plantOn(...world.three);
   sendPoisonedEntry(world);
@@ -163,7 +163,7 @@ test('a single node skips two requests of one entry, one after the other', () =>
 test.each([
   ['by itself', []],
   ['in the log, behind a write', [['SET', '{b}x', '1']]],
-])('a read that throws %s gets an error, and hits no other replica', (_, before) => {
+])('a read that throws %s gets an error, and affects no other replica', (_, before) => {
   const world = start(bug, 8);
   bug.plantOn(...world.three);
   for (const via of world.three) {
@@ -180,7 +180,7 @@ test.each([
   expect(world.three.map((machine) => metric(machine, 'replicas_fenced_total'))).toEqual([0, 0, 0]);
 });
 
-/** It pauses before it touches the key, and `pcall` must not catch the bug. */
+/** The script pauses before it touches the key, and `pcall` must not catch the bug. */
 const longScript = (command: string): string =>
   `for i = 1, 2000000 do end return {pcall(redis.call, '${command}', KEYS[1])}`;
 
@@ -198,7 +198,7 @@ test('a script that throws after a pause is skipped, and other shards still run 
   expect(askRedis(world, via, ['EVAL', longScript('INCR'), '1', '{b}n'])).toBe('[1 2]');
 });
 
-test('a read-only script that throws after a pause hits one replica', () => {
+test('a read-only script that throws after a pause affects only one replica', () => {
   const world = start(bug, 18);
   bug.plantOn(...world.three);
   const [via] = world.three;

@@ -43,7 +43,7 @@ class BlockingWorld extends PlainWorld {
     return this.cluster.machines as [Machine, Machine, Machine];
   }
 
-  /** The leader of shard 1, and the two other nodes. */
+  /** Returns shard 1's leader and the two other nodes. */
   get roles(): [Machine, Machine, Machine] {
     const leader = this.leaderOf(1);
     return [leader, ...(this.machines.filter((machine) => machine !== leader) as [Machine, Machine])];
@@ -74,7 +74,7 @@ class BlockingWorld extends PlainWorld {
   }
 }
 
-test('E209 clients at three nodes are served in the order in which they blocked, also by the next leader', () => {
+test('E209 clients on three nodes are served in the order in which they blocked, even after a leader change', () => {
   const world = new BlockingWorld(1, 1, { nodes: 4 });
   const leader = world.leaderOf(1);
   const others = world.cluster.machines.filter((machine) => machine !== leader);
@@ -92,7 +92,7 @@ test('E209 clients at three nodes are served in the order in which they blocked,
   expect(local.replies).toEqual([]);
 });
 
-test('one push of several elements serves as many clients, and a count takes its share first', () => {
+test('one push of several elements serves that many clients, and a client with a count takes its elements first', () => {
   const world = new BlockingWorld(1, 2);
   const [a, b, c] = world.machines;
   const clients = [
@@ -141,7 +141,7 @@ test('blocked clients on a paused node lose their turn to the next client', () =
   expect(world.reply(client, 1000)).toBe('[q job]');
 });
 
-test('without a quorum clients get nil at their timeouts and no error, and the others are served afterwards', () => {
+test('without a quorum, clients get nil rather than an error at their timeouts, and the remaining clients are served later', () => {
   const world = new BlockingWorld(1, 6);
   const [leader, follower, third] = world.roles;
   world.call(leader, 'RPUSH busy 1');
@@ -226,7 +226,7 @@ test('E213 a pop on keys of several shards takes exactly one element, from the f
   expect(world.call(first, 'BLMPOP 0 4 {a}none c a b LEFT')).toBe('[c [x]]');
 });
 
-test('a shard without a quorum does not keep a client from the keys of other shards', () => {
+test('a shard without a quorum does not stop a client from popping keys in other shards', () => {
   const world = new BlockingWorld(3, 14, { nodes: 7 });
   const { cluster } = world;
   const holdersOf = (shard: number): Machine[] =>
@@ -258,7 +258,7 @@ test('a blocked client follows its key to the shard of a new placement', () => {
   );
 });
 
-test('CLIENT UNBLOCK, LIST and KILL reach a blocked client at another node', () => {
+test('CLIENT UNBLOCK, LIST and KILL reach a blocked client on another node', () => {
   const world = new BlockingWorld(1, 11);
   const [first, second] = world.machines;
   const client = world.block(first, 'CLIENT ID');

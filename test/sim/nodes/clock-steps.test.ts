@@ -9,7 +9,7 @@ const DAY_MS = 86_400_000;
 const KEY = 'k';
 
 test.each([DAY_MS, -DAY_MS])(
-  'E127 absolute times mean the wall clock, also after all clocks were off by %d ms',
+  'E127 absolute times refer to the wall clock, even after all clocks were off by %d ms',
   (offMs) => {
     const world = new PlainWorld(2, 9);
     const { cluster } = world;

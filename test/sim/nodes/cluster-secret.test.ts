@@ -35,7 +35,7 @@ function begin(seed: number, isUnfounded = false, network = new GuardedNetwork(F
     expect([...network.agreed.values()].filter((keys) => keys.size !== 1)).toEqual([]);
     expect(cluster.failure).toBeNull();
   };
-  /** Without a token only the secret can connect them. */
+  /** Without a token, the nodes can connect only by using the secret. */
   const restartAll = (token: JoinToken | null = null, meanwhile?: (machine: Machine) => void): void => {
     network.usualToken = token;
     network.tokens.clear();
@@ -135,7 +135,7 @@ test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during cluster creation leaves 
   cluster.init(() => undefined);
   world.stepUntil('the secret is drawn', 30_000, () => network.agreed.size > 0);
   world.run((seed % 8) ** 2 * 2);
-  // This tells the checkers which node will start again.
+  // Querying the status records the node's id, which the checkers need when the node restarts.
   cluster.status(victim);
   cluster.crash(victim, 'power');
   cluster.start(victim);

@@ -45,7 +45,7 @@ function forgedCommand(prng: Prng): Uint8Array {
 }
 
 test(
-  'forged commands are answered or refused',
+  'forged commands get a response or are rejected',
   playing(async (cache, world) => {
     const { prng, network } = world;
     const keys = Array.from({ length: 80 }, (_, i) => `k${i}`);

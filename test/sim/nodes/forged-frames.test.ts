@@ -69,7 +69,7 @@ test('E146 a vote request with the maximum term is ignored, and every node can r
   expect(cluster.failure).toBe(null);
 });
 
-test('E146 a node whose disk has such a term starts, and its replica is replaced', () => {
+test('E146 a node that has stored the maximum term starts, and its replica is replaced', () => {
   const world = new PlainWorld(1, 4);
   const { cluster } = world;
   const machine = must(cluster.machines[1], 'second machine');

@@ -13,7 +13,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 const SHARDS = 2;
 const [KEY, OTHER_KEY] = keysOf(1, SHARDS, 2) as [string, string];
 const [KEY_OF_SHARD_2] = keysOf(2, SHARDS, 1) as [string];
-/** Using up a budget takes more than six seconds. */
+/** At this pace, using up a budget takes more than six seconds. */
 const SLOW: Pace = { sliceSteps: 100, turnMs: 8, speedup: 0 };
 const FAST: Pace = { sliceSteps: 200_000, turnMs: 0.1, speedup: 0 };
 const WRITE_FOREVER = "redis.call('SET', KEYS[1], 'partial') while true do end";
@@ -26,7 +26,7 @@ class SlowWorld extends PlainWorld {
   ) {
     const createNode = pausingNode(nodeUnderTest(null), paceOf);
     super(SHARDS, 5, { createNode, ...options });
-    // Leaders are balanced by then.
+    // Wait until the leaders are balanced.
     this.run(12_000);
   }
 
@@ -107,11 +107,11 @@ test('a snapshot replaces an entry that is paused', () => {
   expect(world.askAt(slow, 'MGET', KEY, OTHER_KEY)).toBe('[(nil) 80]');
 });
 
-test('a read that was paused while its lease ended is not answered under that lease', () => {
+test('a read that was paused while its lease expired is not served under that lease', () => {
   const world = new SlowWorld({ reads: 'lease' });
   const [leader, follower] = [world.leaderOf(1), world.followerOf(1)];
   expect(world.askAt(leader, 'SET', KEY, 'old')).toBe('OK');
-  // The group was quiesced, so it has no lease until a read has asked a quorum.
+  // The group was quiesced, so it has no lease until a quorum has confirmed a read.
   expect(world.askAt(leader, 'GET', KEY)).toBe('old');
   const answers = sendRedis(world, leader, [
     ['EVAL_RO', READ_SLOWLY, '1', KEY, '50000'],
@@ -179,7 +179,7 @@ test('a script in use is renewed without its text, and unused scripts make room 
     log += Buffer.from(data).toString('latin1');
     apply(index, term, data, results);
   };
-  /** Runs a script a few times, and returns whether the log got its text the last time. */
+  /** Runs a script a few times, and returns whether the last run wrote the script's text to the log. */
   const sendsText = (name: string): boolean => {
     for (let i = 0; i < 3; i++) {
       log = '';

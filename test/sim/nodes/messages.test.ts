@@ -59,7 +59,7 @@ function writeTo(world: PlainWorld, keys: readonly string[]): NumberSender {
 
 const KEYS = Array.from({ length: SHARDS }, (_, i) => keysOf(i + 1, SHARDS, 2)).flat();
 
-test('a near cache keeps no old value while a link is broken, nor after a leader was killed', () => {
+test('a near cache keeps no stale value while a link is broken or after a leader is killed', () => {
   const world = new PlainWorld(SHARDS, 7, { network: { idleMs: NOTICED_MS } });
   const writer = writeTo(world, KEYS);
   const caches = [1, 2].map((i) => new NearCache(world, machineAt(world, i), KEYS));
@@ -89,7 +89,7 @@ test('a near cache keeps no old value while a link is broken, nor after a leader
   expect(check.hits).toBeGreaterThan(500);
 });
 
-test('a near cache is emptied within seconds when its node has lost most others', () => {
+test('a near cache is emptied within seconds when its node loses contact with most other nodes', () => {
   const world = new PlainWorld(SHARDS, 1049, { network: { idleMs: NOTICED_MS } });
   const writer = writeTo(world, KEYS);
   const cache = new NearCache(world, machineAt(world, 2), KEYS);

@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
 import { CountingWorld, type Figures } from '../worlds/counting-world.js';
 
-/** Replicas of a shard, each of which writes an entry once. */
+/** The number of replicas per shard. Each writes an entry once. */
 const REPLICAS = 3;
 
 test('a known workload is counted exactly, and nothing else is', () => {
@@ -100,11 +100,11 @@ test('expired items, checkpoints and a leadership transfer are counted exactly',
   expect(risenBy(handOver)).toMatchObject({
     'raft_elections_total{won}': 1,
     shard_leader_tenure_seconds: 1,
-    shard_leader_changes_total: REPLICAS, // each of them sees it
+    shard_leader_changes_total: REPLICAS, // each replica sees the change
   });
 });
 
-test('one move of a replica is counted once, and both ends agree on its bytes', () => {
+test('one replica move is counted once, and the source and target report the same byte count', () => {
   const world = new CountingWorld(2, 12, { nodes: 4 });
   const [shard] = world.settle(() => true).shards.filter(({ id }) => id > 0);
   const from = shard?.replicas.find(({ node }) => node !== shard.leader)?.node ?? 0;

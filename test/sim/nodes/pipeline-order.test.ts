@@ -18,7 +18,7 @@ const COMMANDS_MAX = 12;
 
 /** A client that sends a whole pipeline at once, and compares the replies with the expected ones. */
 class PipelineClient {
-  /** Replies that were compared. */
+  /** The number of replies that were compared. */
   compared = 0;
   private readonly keys = new Set<string>();
 
@@ -92,7 +92,7 @@ function textsIn(reply: RespReply): (string | null)[] {
   return [reply.kind === 'int' ? String(reply.value) : reply.text];
 }
 
-test('a pipeline shows its own writes in their order, whatever happens to leaders', () => {
+test('a pipeline sees its own writes in order, despite leader failures', () => {
   const world = new PlainWorld(SHARDS, 17);
   const prng = new Prng(4);
   const { machines } = world.cluster;

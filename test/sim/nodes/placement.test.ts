@@ -15,7 +15,7 @@ const isMoving = (world: PlainWorld): boolean => openHandOver(stateOf(world)) !=
 const countOk = (replies: readonly string[]): number =>
   replies.filter((reply) => reply.includes('OK')).length;
 
-/** Starts the call, and returns a function that gives its outcome so far. */
+/** Starts the call, and returns a function that reports its current outcome. */
 function begin(world: PlainWorld, request: PlaceRequest): () => string {
   let outcome = 'pending';
   world.cluster.call(world.leaderOf(META_GROUP), 'place', request, (failure) => {
@@ -44,7 +44,7 @@ test('presets place their keys, protect them, and can be run again', async () =>
     /\ndatabase 1 +2 +4096 +never evicted.*\nprefix bull: +1 /,
   );
 
-  // The existing keys decide the shard of a wider placement.
+  // The existing keys determine which shard gets a wider placement.
   expect(await world.json('place sidekiq')).toMatchObject({ database: 0, shard: 1, queue: true });
   expect(await world.json('place remove database 0')).toMatchObject({ changed: true });
   expect((await world.quorate('place remove bullmq')).out).toMatch(/^prefix bull: is no longer placed\n/);
@@ -106,7 +106,7 @@ test('E217 a placement over keys in several shards moves them to the shard that 
   expectAllKeys();
 });
 
-test('a command that meets another change waits its turn', async () => {
+test('a command waits for another change that is in progress', async () => {
   const world = new BackupWorld(2, 11, undefined, { nodes: 1 });
   begin(world, { action: 'add', prefix: 'rq:' });
   world.stepUntil('begun', 5000, () => isMoving(world));
@@ -164,13 +164,13 @@ test.each(['none', 'lfu'])(
     };
     // A cache fills all memory first.
     if (policy === 'lfu') expect(write('0', 'cache:', 1200)).toBe(1200);
-    // 25 MB, where an even share is 3.7 MB.
+    // This writes 25 MB, while an even share is 3.7 MB.
     expect(write('1', 'bull:', 500)).toBe(500);
     expect(world.ask(['SELECT', '1'], ['DBSIZE'])[1]).toContain('500');
   },
 );
 
-test('a queue that has filled all memory it can get is refused at once, after one wait', async () => {
+test('after one wait, writes to a queue that has used all available memory are rejected immediately', async () => {
   const world = new BackupWorld(2, 6, undefined, { nodes: 1 });
   await world.json('config set memory.max 4mb --yes');
   await world.json('place rq');
@@ -183,7 +183,7 @@ test('a queue that has filled all memory it can get is refused at once, after on
   expect(world.loop.now() - beganMs).toBeLessThan(100);
 });
 
-test('a restore brings the placements back before the keys, with any number of shards', async () => {
+test('a restore recreates the placements before the keys, with any number of shards', async () => {
   const source = new BackupWorld(4, 7, undefined, { nodes: 1 });
   await source.json('place bullmq --shard 4');
   await source.json('place celery --database 2');
@@ -199,7 +199,7 @@ test('a restore brings the placements back before the keys, with any number of s
   });
 });
 
-test('a placement does not wait for a backup, which then has it', async () => {
+test('a placement does not wait for a backup, and the backup includes it', async () => {
   const world = new BackupWorld(2, 9, undefined, { nodes: 1 });
   const keys = world.fill('rq:', 20);
   world.beforeCall = (method) => {

@@ -26,7 +26,7 @@ function setUp(seed: number, elements: readonly string[], redelivers = false) {
 
 const kvOf = (machine: Machine): Kv & LocalState => machine.life?.kvs.at(-1) as Kv & LocalState;
 
-/** Stops at the very event in which the leader applies the next change. Its answer is not sent yet. */
+/** Stops right after the event in which the leader applies the next change, before it sends the reply. */
 function untilApplied(world: PlainWorld, leader: Machine, changes = 1): void {
   const version = kvOf(leader).lastVersion + changes;
   world.stepUntil('the change', 5000, () => kvOf(leader).lastVersion >= version);
@@ -68,7 +68,7 @@ test.each([
 );
 
 test.each(['own node', 'other node'])(
-  'E203 the leader, the client’s %s, is replaced during a pipeline of pushes',
+  'E203 the leader (the client’s %s) is replaced during a pipeline of pushes',
   (where) => {
     const { world, leader, follower, third } = setUp(2, []);
     const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
@@ -80,7 +80,7 @@ test.each(['own node', 'other node'])(
     client.send(...pushes.slice(0, 1500));
     untilApplied(world, leader);
     world.cluster.pause(leader);
-    // It appends these when it wakes up, or never gets them.
+    // The old leader either appends these pushes when it resumes, or never receives them.
     client.send(...pushes.slice(1500));
     world.until('a new leader', 5000, () =>
       world.cluster.leaders(SHARD).some((each) => each !== leader) ? null : 'none',
@@ -131,14 +131,14 @@ test.each([
   untilApplied(world, leader);
   world.cluster.crash(follower, 'kill');
   world.cluster.start(follower);
-  // The next leader takes over the duty, with no client to keep it awake.
+  // The next leader must take over the redelivery, although no client keeps the group from quiescing.
   world.run(3000);
   world.cluster.crash(leader, 'kill');
   world.run(REDELIVER_AFTER_MS + 3000);
   expect(listAt(world, third)).toBe(left);
 });
 
-test('E205 a node that was only cut off doesn’t put back what was redelivered', () => {
+test('E205 a node that was only partitioned doesn’t put back elements that were redelivered', () => {
   const { world, leader, follower } = setUp(6, ['a', 'b'], true);
   connect(world, follower).send(['LPOP', 'q']);
   untilApplied(world, leader);
@@ -225,7 +225,7 @@ test.each([1, 2])('E202 E205 workers get every job while nodes are killed and cu
   world.run(3 * REDELIVER_AFTER_MS);
   const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
   expect(new Set([...received, ...left])).toEqual(new Set(jobs));
-  // Only what a node wrote in its last moment comes twice.
+  // Only the jobs that a node sent just before it failed are delivered twice.
   expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
   expect(received.length).toBeGreaterThan(300);
 });

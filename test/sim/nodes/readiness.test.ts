@@ -148,7 +148,7 @@ test('E166 nodes stay ready through elections, restarts, moves and a broken conn
   world.stayReady(20_000);
 });
 
-test('a node with a stalled disk is dead after two minutes', () => {
+test('a node with a stalled disk counts as dead after two minutes', () => {
   const world = new WatchedWorld(1, 9);
   world.run(REST_MS);
   const stalled = world.cluster.machines.find((machine) => machine !== world.leaderOf(0)) as Machine;

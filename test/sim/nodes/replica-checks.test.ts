@@ -11,7 +11,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 const SHARD = 1;
 const FOUND_MS_MAX = 30_000;
 
-/** One shard with some keys. Its replicas are compared every second, and rehashed every third. */
+/** Creates one shard with some keys. Its replicas are compared every second, and rehashed in every third comparison. */
 function filled(seed: number): PlainWorld {
   const world = new PlainWorld(1, seed);
   world.run(2_000);
@@ -40,7 +40,10 @@ function isInconsistent({ life }: Machine): boolean {
   return [...(gauge?.read?.() ?? [])].length > 0;
 }
 
-/** These machines get new replicas, each once, and then the shard has three voters with the value that was written. */
+/**
+ * Checks that each of these machines gets a new replica once, and that the shard then has three voters with the value
+ * that was written.
+ */
 function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
   const { machines } = world.cluster;
   world.until('rebuilt', FOUND_MS_MAX, () => {
@@ -95,7 +98,7 @@ test('after a bit flip on the leader while clients write, the leader steps down 
   expectRebuilt(world, [leader]);
 });
 
-test('bits flip at the leader and a follower: they are rebuilt one after the other', () => {
+test('after bit flips on the leader and a follower, the replicas are rebuilt one after the other', () => {
   const world = filled(4);
   const odd = [world.leaderOf(SHARD), followersOf(world)[0]];
   for (const machine of odd) flipValueBit(tableOf(machine), 'item-17');

@@ -14,7 +14,7 @@ import { nodeUnderTest } from '../worlds/node-under-test.js';
 /** Their slots are 3300, 7365, 11298 and 15495: one in each quarter. */
 const TAGS = ['{b}', '{c}', '{d}', '{a}'];
 const KEYS = TAGS.flatMap((tag) => [`${tag}1`, `${tag}2`]);
-/** Its second key is not declared. */
+/** A script whose second key isn't declared. */
 const SCRIPT = "redis.call('INCR', KEYS[1]) redis.pcall('INCR', ARGV[1]) return redis.call('GET', ARGV[1])";
 
 class Client {
@@ -228,7 +228,7 @@ test.each(MOMENTS)(
 test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {
   const world = new HandOverWorld(7);
   world.fill('key:', 100);
-  // INFO counts in the node's own replicas, which have to catch up.
+  // INFO counts the keys in the node's own replicas, which must catch up first.
   world.run(200);
   const clients = world.three.map((via) => {
     const client: Client = new Client(world, via, () => client.send(['INFO', 'keyspace']));

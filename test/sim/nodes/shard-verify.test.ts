@@ -168,7 +168,7 @@ function verdictOn(machine: Machine, { replicas }: Verified): ReplicaVerdict | u
   return replicas.find(({ node }) => node === machine.nodeId);
 }
 
-/** By machine. */
+/** Returns the verdicts in machine order. */
 function verdicts(world: VerifyWorld, answer: Verified): (Verdict | undefined)[] {
   return world.cluster.machines.map((machine) => verdictOn(machine, answer)?.verdict);
 }

@@ -13,7 +13,7 @@ test('bytes, entries, terms and hits match the clients’ commands', () => {
   const world = new CountingWorld(1, 21);
   world.settle(() => true);
   world.set('memory.max', '64MiB');
-  // The budgets that follow from it are entries of the shard's log.
+  // Wait for the resulting budgets, because they are written to the shard's log as entries.
   world.run(60_000);
   const [first] = world.cluster.machines;
   if (first === undefined) throw new Error('no machine');

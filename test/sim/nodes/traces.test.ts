@@ -1,4 +1,4 @@
-/** The spans of commands on three nodes, in simulated time: where a command went, and in which stage it waited. */
+/** Command spans on three nodes in simulated time. They show where a command went, and in which stage it waited. */
 import { expect, test } from 'vitest';
 import {
   createTracer,
@@ -51,7 +51,7 @@ function tracedCluster(shards = 1, create: CreateSimNode = nodeUnderTest(null)) 
   return { world, spans, leader, followers, trace, named };
 }
 
-test('O1 a write has a span for each stage, on the node that took it and on the leader', () => {
+test('O1 a write has a span for each stage, on the node that received it and on the leader', () => {
   const { spans, leader, followers, trace, named } = tracedCluster();
   expect(trace(leader, 'SET', 'secret', 'secret')).toBe(`set(reply, route(${WRITE}))`);
   expect(trace(followers[0], 'SET', 'secret', 'secret')).toBe(
@@ -79,7 +79,7 @@ test('O1 a write has a span for each stage, on the node that took it and on the 
   expect(Math.min(firstAckMs, named('fsync').endMs)).toBeGreaterThan(batch.endMs);
 });
 
-test('O1 reads, errors, and commands that a node answers at once', () => {
+test('O1 reads and errors are traced, but commands that a node handles locally are not', () => {
   const { leader, followers, trace } = tracedCluster();
   expect(trace(followers[0], 'GET', 'secret')).toBe(
     'get(reply, route(forward(forwarded(read, read index))))',
@@ -98,7 +98,7 @@ test('O1 a write without a majority shows that it waited for the commit', () => 
   expect(named('commit').endMs).toBe(named('route').endMs);
 });
 
-test('O1 a write whose leader is lost shows the failed attempt, and the one that got through', () => {
+test('O1 a write whose leader is lost shows both the failed and the successful attempt', () => {
   const { world, leader, followers, trace } = tracedCluster();
   trace(followers[0], 'SET', 'k', 'v');
   world.cluster.crash(leader, 'power');

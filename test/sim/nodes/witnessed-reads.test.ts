@@ -1,4 +1,7 @@
-/** A leader that was replaced returns no stale value to a forwarded read. witness-mutants.ts shows that each scenario can fail. */
+/**
+ * A deposed leader never returns a stale value for a forwarded read. witness-mutants.ts shows that each scenario can
+ * fail.
+ */
 import { test } from 'vitest';
 import { WITNESS_SCENARIOS } from '../mutants/witness-arena.js';
 

@@ -10,7 +10,7 @@ import type { Swarm } from './swarm.js';
 test.each<[string, Partial<Swarm>]>([
   ["a rule's memory", { memory: null, hasRules: true }],
   ["the nodes' memory", { memory: { bytesMax: 0, itemsMax: 6 } }],
-])('keys beyond %s go to disk and come back, and none is lost', (_name, limits) => {
+])('keys that exceed %s move to disk and back, and none is lost', (_name, limits) => {
   const report = runSimulation({
     seed: 1,
     steps: 1000,

@@ -93,7 +93,7 @@ test('E35 the cluster keeps serving when one node has a slow or failing disk, an
   expect(sums.acknowledged).toBeGreaterThan(800);
 });
 
-test('E122 SCAN returns every key that stays, across leader changes and while the table grows', () => {
+test('E122 SCAN returns every key that exists throughout the scan, across leader changes and while the table grows', () => {
   const sums = play([122, 1122, 2122, 3122, 4122], ['isolate_leader', 'strike_election', 'crash'], {
     clients: { resp: 1, sdk: 1, scanners: 1 },
   });

@@ -65,7 +65,7 @@ const SDK_LANES_MAX = 6;
 export interface RunReport {
   readonly seed: number;
   readonly swarm: Swarm;
-  /** null when the run passed. */
+  /** Why the run failed, or null if it passed. */
   readonly failure: string | null;
   /** The name of the error that failed the run, or '' if it passed. */
   readonly checker: string;
@@ -75,7 +75,7 @@ export interface RunReport {
   readonly marks: ReadonlyMap<Mark, number>;
   /** The nodes' last log lines. Only set for a failed run. */
   readonly logs: readonly string[];
-  /** JSON lines (docs/internals/testing.md). */
+  /** Returns the history as JSON lines (docs/internals/testing.md). */
   readonly history: () => string;
   readonly acknowledged: number;
   readonly failed: number;
@@ -104,7 +104,7 @@ export interface RunReport {
 }
 
 export const STEPS_MIN = 200;
-/** Virtual time that each part of a run may take. */
+/** The virtual time that each phase of a run may take. */
 const BIRTH_MS_MAX = 60_000;
 const FAULTS_MS_MAX = 40_000;
 /** The minimum duration even with few faults, so that clocks and checkpoints are exercised. */
@@ -116,7 +116,7 @@ const RECOVERY_MS_MAX = 30_000;
 const SEARCH_STEPS_MAX = 10_000_000;
 /** A move waits 30 s for a node that is down before it proceeds without it. */
 const PLANS_MS_MAX = 90_000;
-/** So short that merged shards are retired while clients still have writes in doubt there. */
+/** Short enough that merged shards are retired while clients still have in-doubt writes there. */
 const RETIRE_AFTER = '1500ms';
 /** How often a condition is checked, in virtual milliseconds. */
 const POLL_MS = 20;

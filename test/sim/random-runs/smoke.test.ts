@@ -1,4 +1,4 @@
-/** The seeds of seeds.txt pass on the real node, and a run is a function of its seed. */
+/** The seeds in seeds.txt pass on the real node, and a run depends only on its seed. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';

@@ -34,7 +34,7 @@ export interface Swarm {
   readonly hasCollections: boolean;
   /** Whether additional clients send cross-shard transactions. */
   readonly hasCrossShardClients: boolean;
-  /** Longest pause of a client between two requests. */
+  /** A client's longest pause between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
   readonly checkpointEntries: number;
@@ -135,7 +135,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     weakMachine: mayBeWeak ? weakMachine : null,
     isWeakLeftOut: mayBeWeak && prng.chance(LEFT_OUT) && !mayVoteTwice(kinds),
   };
-  // Drawn last, so that existing seeds still produce the same runs.
+  // These values are drawn last, so that existing seeds still produce the same runs.
   const memory = prng.chance(BUDGET_ON) ? drawMemory(prng, fixed.shards ?? drawnFirst.shards) : null;
   // Removing a node may require the weak node, so skip removals if the weak node isn't repaired at the end.
   if (only === null && nodes > replicas && !drawnFirst.isWeakLeftOut && prng.chance(KIND_ON))

@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
 import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
-test('E125 clusters go to the next version under faults, and nothing is lost', () => {
+test('E125 clusters upgrade to the next version under faults, and nothing is lost', () => {
   const totals = new CountTotals();
   let raised = 0;
   let refusals = 0;

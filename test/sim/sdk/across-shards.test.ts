@@ -1,4 +1,7 @@
-/** The SDK's transactions and calls with keys in several shards. Of four shards, b, c, d and a are in the first to the last. */
+/**
+ * SDK transactions and calls with keys in several shards. With four shards, the keys b, c, d and a are in shards 1, 2,
+ * 3 and 4.
+ */
 import { expect, test } from 'vitest';
 
 import { QuorateError } from '../../../src/base/index.js';
@@ -50,7 +53,7 @@ test(
 );
 
 test(
-  'a call is not given up because a later one on its key was answered first',
+  'a call is not abandoned because a later call on its key got a response first',
   playing(async (cache) => {
     const [reply] = await Promise.all([cache.call('MSET', 'a', 1, 'b', 2), cache.get('a')]);
     expect([reply, await cache.call('RENAME', 'a', 'c')]).toEqual(['OK', 'OK']);
@@ -63,11 +66,11 @@ test(
 test.each([
   ['a move', (cache: CacheClient) => cache.list('a').move('b')],
   ['a generic call', (cache: CacheClient) => cache.call('RPOPLPUSH', 'a', 'b')],
-])('%s whose answer is lost has an unknown outcome, and is not sent again', (_, move) =>
+])('%s whose response is lost has an unknown outcome, and is not sent again', (_, move) =>
   playing(async (other, world) => {
     const cache = await world.connect({ deadline: '1m', breaker: false });
     const seen = new Set<string>();
-    // The client is cut off a little later in each round, until it gets its answer.
+    // The client is cut off slightly later in each round, until it gets its response.
     for (let delayMs = 0; !seen.has('answered'); delayMs++) {
       await other.call('DEL', 'a', 'b');
       await cache.call('RPUSH', 'a', 1, 2, 3);
@@ -90,7 +93,7 @@ test.each([
 );
 
 test(
-  'a call with an invalid option gets its error',
+  'a call with an invalid option is rejected with an error',
   playing(async (cache) => {
     await expect(cache.call('XREAD', 'COUNT', 'many', 'STREAMS', 'a', 'b', 0, 0)).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',
@@ -100,7 +103,7 @@ test(
 );
 
 test(
-  'a near cache keeps its bound while a committed transaction waits for its dead driver',
+  'a near cache keeps its staleness bound while a committed transaction waits for its dead driver',
   playing(async (cache, world) => {
     const driver = world.cluster.machines[0]!;
     const rows = cache.namespace('rows', { near: true, maxStale: '300ms' });

@@ -51,7 +51,7 @@ test(
 );
 
 test(
-  'a clear with locks takes effect in the order of the calls, and empties the near caches of its process',
+  'a clear with locks takes effect in call order, and empties the near caches in its process',
   playing(async (cache) => {
     await Promise.all([cache.set('before', '1'), cache.clear({ locks: true }), cache.set('after', '1')]);
     expect(await all(cache.scan())).toEqual(['after']);

@@ -1,4 +1,7 @@
-/** The SDK's methods for lists, hashes, sets, sorted sets and streams, and what its other methods do with such keys. */
+/**
+ * The SDK's methods for lists, hashes, sets, sorted sets and streams, and how its other methods treat keys of those
+ * types.
+ */
 import { expect, test } from 'vitest';
 import { entriesOf } from '../../../src/roots/stores/prefixed-keys.js';
 import { all, playing } from '../worlds/cache-world.js';
@@ -47,7 +50,7 @@ test(
 );
 
 test(
-  'hashes and sets are read whole, and by pages',
+  'hashes and sets can be read all at once or page by page',
   playing(async (cache) => {
     const hash = cache.hash('h');
     expect([await hash.getAll(), await hash.set({ a: '1', ['__proto__']: 'p' })]).toEqual([{}, 2]);
@@ -131,7 +134,7 @@ test(
   'a stream delivers each entry to one consumer of a group, until it is acknowledged',
   playing(async (cache, world) => {
     const stream = cache.stream<number>('x', { as: 'json' });
-    // The names are also keywords of XREADGROUP.
+    // These names are also XREADGROUP keywords.
     const [group, consumer] = ['STREAMS', 'streams'];
     expect([await stream.createGroup(group), await stream.createGroup(group)]).toEqual([true, false]);
     expect([await stream.readGroup(group, consumer), await stream.size()]).toEqual([[], 0]);
@@ -160,7 +163,7 @@ test(
 );
 
 test(
-  'wrong arguments reject before anything is written',
+  'invalid arguments are rejected before anything is written',
   playing(async (cache) => {
     const list = cache.list('k');
     const calls = [
@@ -181,7 +184,7 @@ test(
 );
 
 test(
-  'a popped element that is not JSON is in the error',
+  'a popped element that is not valid JSON is included in the error',
   playing(async (cache) => {
     await cache.list('l').pushRight(['{oops']);
     const list = cache.list('l', { as: 'json' });
@@ -194,7 +197,7 @@ test(
 );
 
 test(
-  'a read that times out had no effect, and a stale one needs no leader',
+  'a read that times out has no effect, and a stale read needs no leader',
   playing(async (cache, world) => {
     const list = cache.list('l');
     await list.pushRight(['a']);
@@ -277,7 +280,7 @@ test(
 );
 
 test(
-  'a watch names the events of collections, and gives no value for them',
+  'a watch reports collection events by name, without a value',
   playing(async (cache) => {
     const watch = cache.watch({ prefix: '{w}', as: 'bytes' });
     await watch.ready();

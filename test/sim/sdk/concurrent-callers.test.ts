@@ -14,7 +14,7 @@ describe("a caller's changes to its value", () => {
       ];
       const expectOwnValues = async (): Promise<void> =>
         expect(await Promise.all([request('a'), request('b')])).toEqual([['a'], ['b']]);
-      // A load, a hit in the cluster, and hits in the near cache.
+      // Covers a load, a hit in the cluster, and hits in the near cache.
       for (let i = 0; i < 4; i++) await expectOwnValues();
       (await rows.getEntry(1))?.value.roles.add('c');
       expect([(await rows.get(1))?.roles.size, rows.stats().loads, rows.stats().nearHits > 0]).toEqual([
@@ -39,7 +39,7 @@ describe("a caller's changes to its value", () => {
   );
 
   test(
-    'do not reach the loader that replaces it',
+    'do not reach the loader that replaces the value',
     playing(async (cache, world) => {
       const rows = cache.namespace<string[]>('rows', { ttl: '1s', staleWhileRevalidate: '1m' });
       await rows.set(1, ['old']);
@@ -52,7 +52,7 @@ describe("a caller's changes to its value", () => {
 });
 
 describe('getOrLoad', () => {
-  test.for([false, true])('comes before the writes that are called after it, near cache %s', (near) =>
+  test.for([false, true])('is ordered before the writes that are called after it, near cache %s', (near) =>
     playing(async (cache) => {
       const rows = cache.namespace('rows', { near });
       let key = 0;
@@ -85,7 +85,7 @@ describe('getOrLoad', () => {
   );
 
   test(
-    'keeps its own wait when it joins another call',
+    'keeps its own wait option when it joins another call',
     playing(async (cache, world) => {
       const slow = gate<string>();
       void (await world.connect()).getOrLoad('k', () => slow.promise);
@@ -101,7 +101,7 @@ describe('getOrLoad', () => {
   );
 
   test(
-    'keeps its own onUnavailable when it joins another call',
+    'keeps its own onUnavailable option when it joins another call',
     playing(async (cache, world) => {
       world.killAllBut(0);
       const calls = (['throw', 'miss', 'throw'] as const).map((onUnavailable) =>

@@ -138,7 +138,7 @@ describe('a lock', () => {
   );
 
   test.for(['delete', 'clear', 'pause', 'pause at the release'] as const)(
-    'makes withLock say that its function has run, after a %s',
+    'makes withLock report that its function has run, after a %s',
     (fault) =>
       playing(async (cache, world) => {
         const work = async (): Promise<void> => {
@@ -156,7 +156,7 @@ describe('a lock', () => {
   );
 
   test(
-    'survives a clear of its namespace and of the cluster',
+    'survives clearing its namespace and clearing the cluster',
     playing(async (cache) => {
       const work = async (): Promise<unknown> => {
         await cache.set('jobs:note', 'held by nobody', { ttl: '1h' });
@@ -260,7 +260,7 @@ describe('an election', () => {
   );
 
   test(
-    'keeps campaigning through an outage, until its wait ends or its signal fires',
+    'keeps campaigning through an outage, until its wait expires or its signal fires',
     playing(async (cache, world) => {
       const election = cache.election('leader');
       const killed = world.killAllBut(1);
@@ -282,7 +282,7 @@ describe('an election', () => {
 
 describe('a counter', () => {
   test(
-    'allows exactly its limit in a window, over all processes and while nodes die',
+    'allows exactly its limit in a window, across all processes and while nodes die',
     playing(async (cache, world) => {
       const outcomes: boolean[] = [];
       await whileNodesDie(world, async (client) => {

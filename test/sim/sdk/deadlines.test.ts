@@ -5,7 +5,7 @@ import { all, gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 type Calls = Record<string, (options: CallOptions) => Promise<unknown>>;
 
-/** The names of the calls that don't reject after 200 ms, by a deadline and by a signal. */
+/** Returns the names of the calls that a deadline or a signal fails to reject after 200 ms. */
 async function notEndingInTime(world: CacheWorld, calls: Calls): Promise<string[]> {
   const controller = new AbortController();
   void world.sleep(200).then(() => controller.abort());
@@ -40,7 +40,7 @@ function callsThatWait(cache: CacheClient): Calls {
 }
 
 test(
-  'every call ends in time while the cluster is paused, also behind a write of its key',
+  'every call settles in time while the cluster is paused, even if it is queued behind a write to its key',
   playing(async (cache, world) => {
     const rows = cache.namespace('rows', { tags: ['t'] });
     const held = await cache.lock('held', { ttl: '3s' });
@@ -71,7 +71,7 @@ test(
 );
 
 test(
-  'every call ends in time while it waits for another caller or for its own function',
+  'every call settles in time while it waits for another caller or for its own function',
   playing(async (cache, world) => {
     const [other, hang] = [await world.connect(), () => gate().promise];
     void Promise.allSettled([
@@ -92,7 +92,7 @@ test(
 );
 
 test(
-  "queued writes share the client's deadline, and one that gave up neither runs nor lets later ones overtake",
+  "queued writes share the client's deadline, and a write that timed out neither runs nor lets later writes overtake",
   playing(async (cache, world) => {
     const rows = cache.namespace('rows');
     pauseAll(world);
@@ -108,7 +108,7 @@ test(
   }),
 );
 
-test.for(['miss', 'stale'] as const)('with %s the fallback has time within the deadline', (onUnavailable) =>
+test.for(['miss', 'stale'] as const)('with %s, the fallback completes within the deadline', (onUnavailable) =>
   playing(async (cache, world) => {
     const rows = cache.namespace('rows', { onUnavailable });
     pauseAll(world);

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { playing } from '../worlds/cache-world.js';
 
 test(
-  'converts arguments and replies, and rejects with the errors of Redis',
+  'converts arguments and replies, and rejects with Redis errors',
   playing(async (cache) => {
     expect(await cache.call('SET', 'n', 2n ** 63n - 2n)).toBe('OK');
     expect(await cache.call('incr', 'n')).toBe(2n ** 63n - 1n);
@@ -27,7 +27,7 @@ test(
 );
 
 test(
-  'keeps its place among the calls on its first key, once the client knows which argument that is',
+  'is ordered with other calls on its first key, once the client knows which argument is the key',
   playing(async (cache) => {
     await cache.call('BITOP', 'OR', '{t}a', '{t}b');
     const [, , value] = await Promise.all([
@@ -40,7 +40,7 @@ test(
 );
 
 test(
-  'applies each write once while leaders die and answers get lost',
+  'applies each write once while leaders die and responses are lost',
   playing(async (cache, world) => {
     const tags = ['{a}', '{b}', '{c}', '{d}'];
     const options = { deadline: 60_000 };

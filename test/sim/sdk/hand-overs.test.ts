@@ -36,7 +36,7 @@ async function place(world: CacheWorld, request: PlaceRequest): Promise<void> {
   await untilPlansAreDone(world);
 }
 
-/** In the order of their slots. */
+/** Returns the shard ids in slot order. */
 function shardsOf(world: CacheWorld): number[] {
   const shards = (world.checkers.truth.state?.shards ?? []).filter(hasSlots);
   return shards.toSorted((a, b) => a.firstSlot - b.firstSlot).map(({ id }) => id);
@@ -49,13 +49,13 @@ function split(world: CacheWorld, at: number): Promise<void> {
   return manage(world, splitting(shard?.id ?? 0, at));
 }
 
-/** Merges the shard at this position into the one at that position. */
+/** Merges the shard at position `from` into the shard at position `into`. */
 function merge(world: CacheWorld, from: number, into: number): Promise<void> {
   const [source = 0, group = 0] = [from, into].map((position) => shardsOf(world)[position]);
   return manage(world, merging(group, source));
 }
 
-/** Every kind of change, for a cluster that has one shard. Keys move to lower and to higher slots. */
+/** Returns every kind of change for a cluster that starts with one shard. Keys move to both lower and higher slots. */
 function changesOf(world: CacheWorld): (() => Promise<void>)[] {
   return [
     () => split(world, 8000),
@@ -69,7 +69,7 @@ function changesOf(world: CacheWorld): (() => Promise<void>)[] {
   ];
 }
 
-/** Repeats `work` while all changes are made. */
+/** Repeats each of `works` until all changes are complete. */
 async function duringChanges(world: CacheWorld, ...works: (() => Promise<void>)[]): Promise<void> {
   let isOver = false;
   const change = async (): Promise<void> => {
@@ -94,7 +94,7 @@ describe('calls', () => {
         let count = 0;
         return async () => {
           const calls = [cache.increment(key), cache.increment(key), cache.get(key, { as: 'json' })];
-          // Sent in another turn, while the others are unanswered.
+          // This call is sent in a later turn, while the earlier calls are still in flight.
           await world.sleep(1);
           calls.push(cache.increment(key));
           const [first, second, read, third] = await Promise.all(calls);
@@ -141,7 +141,7 @@ describe('calls', () => {
     ['a split', (world: CacheWorld) => split(world, 12_000)],
     ['a merge', (world: CacheWorld) => merge(world, 1, 0)],
     ['a placement', (world: CacheWorld) => place(world, { action: 'add', prefix: 'a', shard: 1 })],
-  ])('E222 an increment whose answer is lost before %s is applied once', (_, change) =>
+  ])('E222 an increment whose response is lost before %s is applied once', (_, change) =>
     playing(
       async (other, world) => {
         const cache = await world.connect({ deadline: '1m', breaker: false });
@@ -166,7 +166,7 @@ describe('calls', () => {
   );
 
   test(
-    'E225 a clear leaves no earlier key, and every later one',
+    'E225 a clear removes every earlier key and keeps every later key',
     playing(async (cache, world) => {
       const keys = KEYS.slice(0, 12);
       await duringChanges(world, async () => {
@@ -198,7 +198,7 @@ describe('calls', () => {
   );
 
   test(
-    'of the bulk client are divided again',
+    'of the bulk client are regrouped by shard',
     playing(async (cache, world) => {
       const bulk = new BulkClient(cache);
       const keys = KEYS.slice(0, 20);
@@ -334,7 +334,7 @@ describe('E224 scans return every key (exactly once for the SDK and KEYS)', () =
     playing(async (cache, world) => {
       await fill(cache);
       const scans: { pages: AsyncGenerator<string[]>; found: string[]; mayRepeat: boolean }[] = [];
-      // Each change meets scans at many positions, since two of each kind begin before every change.
+      // Two scans of each kind start before every change, so each change finds scans at many positions.
       for (const change of changesOf(world)) {
         for (const count of [25, 70]) {
           scans.push({ pages: sdkPages(cache, count), found: [], mayRepeat: false });

@@ -30,7 +30,7 @@ describe('a missing value', () => {
   );
 
   test.for(['set', 'delete', 'DEL', 'tag'] as const)(
-    'is not stored by a loader that a %s has overtaken',
+    'is not stored by a loader that was overtaken by a %s',
     (change) =>
       playing(async (cache, world) => {
         const other = await world.connect();
@@ -43,7 +43,7 @@ describe('a missing value', () => {
         else if (change === 'tag') await other.invalidateTag('t');
         else world.ask(['DEL', 'rows:1']);
 
-        // This caller comes after the change, and must not share the load from before it.
+        // This call starts after the change, so it must not share the load that started before the change.
         const second = rows.getOrLoad(1, () => 'new');
         await world.sleep(100);
         slow.open('old');
@@ -244,7 +244,7 @@ describe('a stale value', () => {
   );
 
   test(
-    'is fresh for its whole ttl although a rule cuts its stale time',
+    'is fresh for its whole ttl even if a rule shortens its stale time',
     playing(async (cache, world) => {
       world.set('rule:rows:*', 'ttl=1m');
       await world.sleep(3000);
@@ -323,7 +323,7 @@ describe('wrap', () => {
   );
 
   test(
-    'does not report a write as refused when only its invalidation failed',
+    'does not report a write as rejected when only its invalidation failed',
     playing(async (cache) => {
       const users = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
       await cache.close();

@@ -171,7 +171,7 @@ describe('a namespace', () => {
 
 describe('a tag', () => {
   test(
-    'invalidates its values in all namespaces by one change, and leaves the others',
+    'invalidates its values in all namespaces with one write, and leaves other values alone',
     playing(async (cache, world) => {
       const [rows, pages] = [
         cache.namespace('rows'),
@@ -202,7 +202,7 @@ describe('a tag', () => {
   );
 
   test(
-    'that is invalidated softly lets the old value serve while it is loaded again',
+    'that is soft-invalidated keeps serving the old value while it is reloaded',
     playing(async (cache, world) => {
       const rows = cache.namespace('rows', { tags: ['t'], near: true });
       await Promise.all([rows.set(1, 'old'), rows.set(2, 'old')]);

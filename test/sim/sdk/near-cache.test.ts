@@ -1,4 +1,4 @@
-/** The near cache, on real nodes in simulated time: it answers most reads, and none of them is older than its bound. */
+/** The near cache, on real nodes in simulated time. It serves most reads, and no read is staler than its bound. */
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import type { ClientPorts } from '../../../src/client/index.js';
@@ -70,7 +70,7 @@ describe('a near cache', () => {
         await rows.get(2);
         await world.sleep(500);
 
-        // The value's answer takes 200 ms, and so does the marker's after it.
+        // The response with the value takes 200 ms, and the response with the tag marker takes another 200 ms.
         const read = rows.get(1);
         await world.sleep(300);
         await (change === 'set' ? otherRows.set(1, 'new') : other.invalidateTag('t'));
@@ -121,7 +121,7 @@ async function readUnderFaults(
       await world.connect({ deadline: '1s' }),
     ];
     const database = Array<number>(KEYS).fill(0);
-    /** By key and count, when the change to the next count was acknowledged. */
+    /** The time at which the change to the next count was acknowledged, by key and count. */
     const replacedAt = database.map((): number[] => []);
     const found = { tooOld: 0, nearHits: 0 };
     let isOver = false;
@@ -186,7 +186,7 @@ async function readUnderFaults(
 
 describe('while nodes and clients are killed, cut off and paused', () => {
   test.for(Array.from({ length: seedsToPlay(4) }, (_, i) => i + 1))(
-    'no read is older than its bound, seed %i',
+    'no read is staler than its bound, seed %i',
     async (seed) => {
       const { tooOld, nearHits } = await readUnderFaults(seed);
       expect(tooOld).toBe(0);

@@ -34,7 +34,7 @@ test.for([0, 1])(
 );
 
 test(
-  'no breaker opens for a short deadline, a full memory or the loss of a leader',
+  'a short deadline, full memory or the loss of a leader does not open a breaker',
   playing(async (cache, world) => {
     cache.on('unavailable', () => events.push('unavailable'));
     const events: string[] = [];
@@ -53,7 +53,7 @@ test(
     ).rejects.toThrow('retrying after OUT_OF_MEMORY');
     expect(events).toEqual([]);
 
-    // A loader's value is not worth waiting for memory.
+    // The call doesn't wait for free memory just to store a loader's value.
     const loaded = cache.getOrLoad('loaded', () => 'value');
     expect(await world.timeOf(loaded)).toBeLessThan(2500);
     expect(await loaded).toBe('value');
@@ -61,7 +61,7 @@ test(
 );
 
 test(
-  'a replica without a majority answers reads of any age, also behind a write that waits',
+  'a replica without a majority serves reads that allow any staleness, even behind a pending write',
   playing(async (cache, world) => {
     await cache.setMany(KEYS.map((key) => [key, key]));
     await cache.set('short', '1', { ttl: '2s' });

@@ -16,11 +16,11 @@ function place(world: CacheWorld, request: PlaceRequest): Promise<void> {
 }
 
 test(
-  'E218 writes that meet the fence or an old map are repeated, and land in the home shard once',
+  'E218 writes that hit the fence or use an old map are retried, and are applied once in the home shard',
   playing(async (cache, world) => {
     const placing = place(world, { action: 'add', prefix: 'jobs:', shard: 1 });
     expect(world.shardOfKey('jobs:{a}')).not.toBe(1);
-    // A lookup of an absent key is fenced too, and leaves no stray.
+    // A lookup of an absent key is also fenced, and leaves no stray key behind.
     let isPlaced = false;
     void placing.finally(() => (isPlaced = true));
     while (!isPlaced) {
@@ -34,7 +34,7 @@ test(
 );
 
 test(
-  'a key that changes its shard gets higher versions, and its watcher follows it',
+  'a key that moves to another shard gets higher versions, and its watcher follows it',
   playing(async (cache, world) => {
     const key = 'lock:{a}';
     let version = 0;
@@ -51,7 +51,7 @@ test(
 );
 
 test(
-  'scans, clears and bulk copies reach every shard although database 0 is in one',
+  'scans, clears and bulk copies reach every shard although database 0 is placed in one shard',
   playing(async (_, world) => {
     await place(world, { action: 'add', database: 0, prefix: '', shard: 3 });
     await place(world, { action: 'add', prefix: 'p:', shard: 2 });

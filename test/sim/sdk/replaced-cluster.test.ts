@@ -76,13 +76,13 @@ describe.for([2, 5])('after two shards are replaced by %i', (shards) => {
         ...KEYS.map(() => 'set'),
       ]);
 
-      // The position of the first event has nothing of the old cluster.
+      // The first event's position doesn't refer to the old cluster.
       const resumed = other.watch({ prefix: 'none:', from: (seen[0] as WatchEvent).position });
       await resumed.ready();
       expect(resumed.pendingCount).toBe(shards - 1);
     }));
 
-  test('an invalidation that was called before the client noticed reaches all new shards', () =>
+  test('an invalidation that was called before the client noticed the replacement reaches all new shards', () =>
     replacing(shards, async ({ app, other, world, replace }) => {
       const sessions = other.namespace('sessions', { tags: ['user:ada'] });
       await Promise.all(KEYS.map((key) => sessions.set(key, 'logged in')));

@@ -1,4 +1,4 @@
-/** `cache.watch` on real nodes in simulated time: every change once and in order, or `resync`. */
+/** `cache.watch` on real nodes in simulated time. A watch reports every change once and in order, or emits `resync`. */
 import { expect, test } from 'vitest';
 import type { ErrorReason, QuorateError } from '../../../src/base/index.js';
 import type { CacheClient, Watch, WatchEvent } from '../../../src/client/index.js';
@@ -6,7 +6,7 @@ import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 import { endsOf, GROUP, KEY, move } from '../worlds/witnessed-moves.js';
 
-/** Takes the events that have come, without ending the watch. */
+/** Returns a function that collects the events received so far, without closing the watch. */
 function readerOf<T>(watch: Watch<T>): () => Promise<WatchEvent<T>[]> {
   const iterator = watch[Symbol.asyncIterator]();
   return async () => {
@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  'an event comes without waiting for a probe or a timer',
+  'an event arrives without waiting for a probe or a timer',
   playing(async (cache, world) => {
     const { watch } = await started(cache, { prefix: 'k' });
     const events = watch[Symbol.asyncIterator]();
@@ -169,7 +169,7 @@ test(
 );
 
 test(
-  'an idle shard moves without a resync, also for a watch that was closed meanwhile',
+  'an idle shard moves without a resync, even for a watch that was closed during the move',
   playing(
     async (cache, world) => {
       await cache.set(KEY, 'before');
@@ -249,7 +249,7 @@ test.for(Array.from({ length: seedsToPlay(2) }, (_, i) => i + 1))(
 );
 
 test(
-  'ends with its signal, its loop or its client, and leaves no state on the nodes',
+  'closes with its signal, its loop or its client, and leaves no state on the nodes',
   playing(async (cache, world) => {
     const open = (): number =>
       world.cluster.machines.reduce((sum, { life }) => {
@@ -305,7 +305,7 @@ test(
 test.for([
   ['UNAVAILABLE UNAVAILABLE UNAVAILABLE UNAUTHENTICATED', 'ready'],
   ['PERMISSION_DENIED UNAVAILABLE '.repeat(4).trim(), 'PERMISSION_DENIED'],
-] as const)('is ended by repeated rejections, but not by a single one: %s', ([failures, outcome]) =>
+] as const)('fails after repeated rejections, but not after a single rejection: %s', ([failures, outcome]) =>
   playing(async (_, world) => {
     const codes = failures.split(' ') as ErrorReason[];
     const transport = world.network.cacheTransport(world.loop.owner());

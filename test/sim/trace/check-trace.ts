@@ -58,12 +58,12 @@ interface Replica {
   vote: string;
   role: string;
   commit: number;
-  /** Terms; the entry at index i is `log[i - 1]`. */
+  /** The log's terms. The entry at index i is `log[i - 1]`. */
   log: number[];
   conf: readonly [readonly string[], readonly string[]];
   votes: Set<string>;
   match: Map<string, number>;
-  /** Sent since the last Ready. */
+  /** Messages sent since the last Ready. */
   pending: Sent[];
   /** The last received message, while it can still change the replica's role or term. */
   inHand: { readonly msg: Msg; readonly terms: readonly number[] } | null;
@@ -154,7 +154,7 @@ class TraceCheck {
     });
   }
 
-  /** What the event itself does to the replica. */
+  /** Applies the event's own effect to the replica. */
   private change(replica: Replica, { name, nid, state, msg, prop, conf }: Event): void {
     switch (name) {
       case 'BecomeFollower':
@@ -312,7 +312,7 @@ class TraceCheck {
     }
   }
 
-  /** An append, heartbeat or snapshot of the term's leader. */
+  /** Handles an append, heartbeat or snapshot from the term's leader. */
   private follow(
     replica: Replica,
     msg: Msg,
@@ -345,7 +345,7 @@ class TraceCheck {
     replica.owed.push(answerText({ ...answer, type: 'MsgAppResp', reject: false, index }));
   }
 
-  /** Traced before it takes effect, so the next event shows the new configuration. */
+  /** A change is traced before it takes effect, so the next event shows the new configuration. */
   private reconfigure(replica: Replica, { prop }: Event): void {
     const voters = must(prop?.cc?.newconf);
     const [before, outgoing] = replica.conf;

@@ -1,6 +1,6 @@
 /**
- * `npm run sim -- --raft-trace FILE [--seed N] [--events N] [--no-prevote] [--basic]`: writes a trace of one group for a
- * model check, instead of playing runs.
+ * `npm run sim -- --raft-trace FILE [--seed N] [--events N] [--no-prevote] [--basic]` writes one group's trace for a
+ * model check, instead of running simulations.
  */
 import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';

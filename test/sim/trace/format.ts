@@ -17,7 +17,7 @@ const MESSAGES = {
   MsgVoteResp: 'RequestVoteResponse',
 } as const;
 
-/** Event number `count`, as one line. */
+/** Formats event number `count` as one line. */
 export function formatEvent(event: TraceEvent, count: number): string {
   const body = {
     name: nameOf(event),

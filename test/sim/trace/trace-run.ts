@@ -32,7 +32,7 @@ const LOSS_CHANCE = 0.02;
 const ROUNDS_MAX = 200;
 const FIRST_VOTERS = [1, 2, 3];
 
-/** The trace, a JSON line for each event. */
+/** Returns the trace, with one JSON line per event. */
 export function traceRun(options: TraceOptions): string[] {
   const run = new TraceRun(options);
   run.play();
@@ -268,7 +268,7 @@ class TraceRun {
     }
   }
 
-  /** Whether it is an append that begins below its receiver's commit index and ends above it. */
+  /** Whether the message is an append that starts below its receiver's commit index and ends above it. */
   private crossesCommit(message: Message): boolean {
     const commit = this.cluster.replicas.get(message.to)?.raft?.commit ?? 0;
     return (

@@ -1,7 +1,8 @@
 /**
- * A random run with an archive and a backup, while clients send transactions across shards, nodes fail, and shards split and merge.
- * Each cut is then restored into another cluster. The workloads' invariants must hold there, and its lists join the history as one
- * more read. So a cut that has an effect without its cause, or lacks a write that was acknowledged before it, forms a cycle.
+ * A random run with an archive and a backup, while clients send cross-shard transactions, nodes fail, and shards split
+ * and merge. Each cut is then restored into another cluster. The workloads' invariants must hold there, and the
+ * restored lists are added to the history as one more read. A cut therefore forms a cycle if it has an effect without
+ * its cause, or lacks a write that was acknowledged before the cut.
  */
 import { must, Prng } from '../../../src/base/index.js';
 import { timeText } from '../../../src/operations/text.js';
@@ -68,7 +69,7 @@ export async function runBackups(seed: number): Promise<number> {
 
   const timesNs = [nowNs(loop)];
   const onCut = (): void => {
-    // The command gives up if it can't reach the cluster at its start.
+    // Start the faults only now, because the command gives up if it can't reach the cluster at startup.
     if (timesNs.push(nowNs(loop)) === 2) faults.start();
   };
   const archive = await world.archive(
@@ -78,7 +79,8 @@ export async function runBackups(seed: number): Promise<number> {
   onCut();
   const reported = archive.cuts.slice(0, ARCHIVED_CUTS);
   const cuts = reported.map(({ id, cutMs }, i): Cut => {
-    // A new backup is written while the old one still gets cuts, so it follows only the backup before it.
+    // A new backup is written while the old backup still gets cuts, so it is only known to be later than the previous
+    // backup.
     const [backup = '', number] = id.split('@');
     const previous = reported
       .slice(0, i)

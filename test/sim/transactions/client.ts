@@ -10,7 +10,7 @@ import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-repl
 import type { Owner } from '../world/loop.js';
 
 export type Command = readonly string[];
-/** Only the reply to its last command counts. */
+/** Only the reply to a request's last command counts. */
 export type Request = readonly Command[];
 
 export type Answer =
@@ -47,7 +47,7 @@ export function itemsOf(reply: RespReply | undefined): readonly RespReply[] {
   throw new UnexpectedReply(`expected an array without errors, and got ${JSON.stringify(reply)}`);
 }
 
-/** The error of a RENAME without a source counts as a reply. */
+/** A RENAME that fails because its source doesn't exist counts as a normal reply. */
 export function answerOf(request: Request, reply: RespReply, atNs: number): Answer {
   if (reply.kind !== 'error' || reply.text === 'ERR no such key') return { status: 'ok', reply, atNs };
   if (reply.text.startsWith('OUTCOMEUNKNOWN ')) return { status: 'unknown', atNs };
@@ -58,13 +58,13 @@ export function answerOf(request: Request, reply: RespReply, atNs: number): Answ
 
 export class SimWorkloadClient {
   readonly owner: Owner;
-  /** The audit after `stop` has succeeded. */
+  /** True once the audit after `stop` has succeeded. */
   idle = false;
   acknowledged = 0;
   private isStopped = false;
   private stream: ByteStream | null = null;
   private cancelTimer = (): void => undefined;
-  /** null until the connection has answered SELECT, and between rounds. */
+  /** Null until SELECT has a reply, and between rounds. */
   private round: Round<boolean | void> | null = null;
   private requests: readonly Request[] = [];
   private answers: Answer[] = [];

@@ -112,7 +112,10 @@ const CREATE = `if redis.call('SETNX', KEYS[1], 1) == 1 then
   redis.call('RPUSH', KEYS[2], unpack(ARGV)) redis.call('SADD', KEYS[3], unpack(ARGV)) redis.call('SADD', KEYS[4], unpack(ARGV))
 end`;
 
-/** Tokens move between lists and between sets, and one key is renamed. Once they were created, each token exists once. */
+/**
+ * Tokens move between lists and between sets, and one key is renamed. After the tokens are created, each exists exactly
+ * once.
+ */
 export class TokenWorkload extends ConservingWorkload {
   readonly name = 'tokens';
 
@@ -174,7 +177,7 @@ export class TripletWorkload extends ConservingWorkload {
       isRight: (reply) => /^\[?[03]\]?$/.test(show(reply)),
     });
     const copy = (to: string): Command => ['COPY', a, to, 'REPLACE'];
-    // A flush makes a hand-over start again, so it is rare.
+    // Flushes are rare, because a flush restarts a hand-over.
     if (prng.chance(0.02)) return { request: multi(['FLUSHDB']) };
     return prng.pick<CheckedRequest>([
       { request: [['MSET', a, value, b, value, c, value]] },

@@ -30,7 +30,7 @@ export class CrossShardClients {
   }
 }
 
-/** A lock or a commit record that some shard still has; null if there is none. */
+/** Describes a lock or a commit record that some shard still has. Returns null if there is none. */
 export function whatIsUnfinished({ truth, owners }: SafetyCheckers): string | null {
   for (const { id } of owners.isLost ? [] : (truth.state?.shards ?? [])) {
     const { preparedParts = 0, commitRecords = 0 } = owners.of(id) ?? {};

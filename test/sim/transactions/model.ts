@@ -46,7 +46,7 @@ export interface Transaction {
   /** `exchange` locks and reads all keys before it prepares its writes, like RENAME. `peek` reads without locks. */
   readonly kind: 'write' | 'exchange' | 'read' | 'peek';
   readonly keys: readonly number[];
-  /** 1 by default. */
+  /** Defaults to 1. */
   readonly attempts?: number;
 }
 
@@ -73,7 +73,7 @@ interface Attempt {
   /** The home shard is last. */
   readonly shards: readonly number[];
   readonly home: number;
-  /** Names the driver and the sequence. */
+  /** Identifies the driver and the sequence number. */
   readonly id: string;
 }
 
@@ -89,13 +89,13 @@ interface Request {
 }
 
 interface Driver {
-  /** null before the first attempt, between attempts and at the end. */
+  /** Null before the first attempt, between attempts and at the end. */
   readonly attempt: Attempt | null;
   readonly attemptsLeft: number;
   readonly sequence: number;
-  /** The index of the round whose replies it waits for. */
+  /** The index of the round whose replies the driver is waiting for. */
   readonly round: number;
-  /** By key; -1 if it was not read. */
+  /** The values that were read, by key, or -1 for a key that wasn't read. */
   readonly seen: readonly number[];
   /** The number of commits before the attempt began. */
   readonly startedAt: number;
@@ -104,11 +104,11 @@ interface Driver {
 interface State {
   readonly drivers: readonly Driver[];
   readonly inFlight: readonly Request[];
-  /** The lock queues of all leaders, in the order of arrival. null is the seal. */
+  /** The lock queues of all leaders, in arrival order. A null element is the seal. */
   readonly queue: readonly (Request | null)[];
   /** The requests that hold locks. */
   readonly parts: readonly Request[];
-  /** The homes' commit records. */
+  /** The home shards' commit records. */
   readonly records: readonly Attempt[];
   readonly floors: readonly number[];
   /** The ids for which a `finish` with that outcome was ever sent. */
@@ -289,7 +289,7 @@ class Model {
     return { driver, sequence, owners, isOrdered, shards: [...others, home], home, id };
   }
 
-  /** The requests of a round go out together, once the previous round has been answered. */
+  /** A round's requests are sent together, once the previous round has its replies. */
   private roundsOf(attempt: Attempt): (readonly [Op, readonly number[]])[] {
     const { shards, home, isOrdered } = attempt;
     const kind = this.kindOf(attempt);
@@ -339,7 +339,8 @@ class Model {
     if (driver.round + 1 < this.roundsOf(attempt).length)
       return this.send(state, { ...driver, round: driver.round + 1 });
 
-    // A write must have seen the values just before its commit, and a read those of any moment since it began.
+    // A write must have seen the values just before its commit. A read may have seen the values at any moment since it
+    // began.
     const moments = this.isRead(attempt)
       ? state.moments.slice(driver.startedAt)
       : state.moments.slice(-2, -1);
@@ -564,7 +565,7 @@ class Model {
     return phase === 'retired' && shard === this.source;
   }
 
-  /** -1 while the key is sealed. */
+  /** Returns the shard that serves the key, or -1 while the key is sealed. */
   private serverOf(state: State, key: number): number {
     if (state.phase === 'sealed' && key === this.scenario.handOver?.key) return -1;
     return (this.hasMoved(state) ? this.newOwners : this.scenario.owners)[key]!;

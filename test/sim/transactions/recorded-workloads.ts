@@ -1,4 +1,4 @@
-/** Workloads across shards whose history is checked at the end of a run. */
+/** Cross-shard workloads whose history is checked at the end of a run. */
 import type { Prng } from '../../../src/base/index.js';
 import {
   checkListAppend,
@@ -29,7 +29,10 @@ interface Planned {
   readonly form: 'command' | 'MULTI' | 'script' | 'script with an undeclared key';
 }
 
-/** Appends to lists and reads them, alone, in MULTI and in scripts. The checker looks for dependency cycles. */
+/**
+ * Appends to lists and reads them with single commands, in MULTI and in scripts. The checker looks for dependency
+ * cycles.
+ */
 export class ListAppendWorkload implements Workload {
   readonly name = 'list-append';
   readonly database = 0;

@@ -3,7 +3,7 @@ import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 
 interface TransactionRun {
-  /** null draws from all kinds. */
+  /** Null selects from all fault kinds. */
   readonly faults: readonly FaultKind[] | null;
   readonly swarm: Partial<Swarm>;
 }

@@ -1,11 +1,12 @@
-/** Transactions across shards on whole nodes, with a fault at one chosen step (scenarios.ts). */
+/** Cross-shard transactions on complete nodes, with a fault at one chosen step (scenarios.ts). */
 import { test } from 'vitest';
 import { TRANSACTION_SCENARIOS as scenarios } from './scenarios.js';
 
-test('E231 a driver that dies at any step leaves all or nothing, and no lock after 5 s', () =>
+test('E231 if a driver dies at any step, its transaction is applied fully or not at all, and no lock remains after 5 s', () =>
   scenarios.driverDies(1));
-test('E231 locks stay for as long as the home has no majority', () => scenarios.homeLosesMajority(1));
-test('E231 a lock delays only commands on its key, and what follows them on their connection', () =>
+test('E231 locks are held for as long as the home shard has no majority', () =>
+  scenarios.homeLosesMajority(1));
+test('E231 a lock delays only the commands on its key, and later commands on their connections', () =>
   scenarios.othersPass(1));
 test('E231 a merged home is not retired until its participants have finished', () => scenarios.homeMerges(1));
 test('E231 a locked key is handed over only after its transaction has finished', () =>
@@ -14,12 +15,12 @@ test('E232 a transaction whose decide races a resolve is applied once or not at 
   scenarios.resolveRacesDecide(1));
 test('E232 a prepare that arrives after its transaction has ended is aborted', () =>
   scenarios.latePrepare(1));
-test('E233 a committed part is applied although the cluster has turned read-only', () =>
+test('E233 a committed part is applied although the cluster has become read-only', () =>
   scenarios.readOnly(1));
 test('E233 a committed part is applied although the memory has filled up', () => scenarios.memoryFull(1));
 test('E234 transactions in opposite key orders, with scripts between them, all complete', () =>
   scenarios.oppositeOrders(1));
-test('E235 once the home has shown the new value, no read of a participant shows the old one', () =>
+test('E235 once the home shard has returned the new value, no read on a participant returns the old value', () =>
   scenarios.readsAfterCommit(1));
 test("E231 a dead driver's waiting transactions don't take the lock in turn", () =>
   scenarios.driverDiesWithWaiters(1));

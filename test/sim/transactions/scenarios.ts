@@ -90,7 +90,7 @@ class TransactionWorld extends CacheWorld {
     this.until('ready', 30_000, () => (this.cluster.ready ? null : 'not ready'));
   }
 
-  /** Reads A and C with a command each, so that no transaction hides a difference. */
+  /** Reads A and C with separate commands, so that no transaction hides a difference. */
   counts(): number[] {
     return [A, C].map((key) => Number(askRedis(this, this.leaderOf(PARTICIPANT), ['INCRBY', key, '0'])));
   }
@@ -145,7 +145,7 @@ function othersPass(seed: number): void {
   const driver = world.bystander;
   world.sendUntil(driver, INCREMENT, 'decided');
   world.cluster.pause(driver);
-  // Through the leader's own node, and forwarded.
+  // Send both through the leader's own node and through nodes that forward.
   const nodes = world.cluster.machines.filter((machine) => machine !== driver);
   const waiting = nodes.map((via) =>
     sendRedis(world, via, [
@@ -239,7 +239,9 @@ function latePrepare(seed: number): void {
   assert.deepEqual(world.counts(), [1, 1]);
 }
 
-/** The setting makes the participant refuse writes while it has a committed part, whose key would have expired by then. */
+/**
+ * The setting makes the participant reject writes while it has a committed part, whose key would have expired by then.
+ */
 function finishDespite(seed: number, name: string, value: string): void {
   const world = new TransactionWorld(seed);
   const via = world.leaderOf(PARTICIPANT);
@@ -335,7 +337,7 @@ function driverDiesWithWaiters(seed: number): void {
   assert.ok(world.loop.now() - startMs < 2_500);
 }
 
-/** Locking all shards one after the other would take so long that the first lock is resolved. */
+/** Locking the shards one after the other would take so long that the first lock would be resolved. */
 function slowNetwork(seed: number): void {
   const shards = 16;
   const world = new CacheWorld({ shards, seed, requestTimeoutMs: 5_000 });

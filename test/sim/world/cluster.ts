@@ -76,7 +76,7 @@ export interface ClusterOptions {
   readonly inflightBytesMax: number;
   /** Per-node limits, which may be smaller than the settings schema allows. */
   readonly memory?: { readonly bytesMax: number; readonly itemsMax: number } | null;
-  /** Prints log lines as they come; null keeps only the last ones. */
+  /** Prints log lines as they are written. If null, only the last lines are kept. */
   readonly print: ((line: string) => void) | null;
   /** How leaders confirm reads. Random by default. */
   readonly reads?: 'lease' | 'quorum';
@@ -89,7 +89,7 @@ export interface ClusterOptions {
 /** Records that rare paths were taken (marks.ts). */
 export interface ClusterMarks {
   onRaft(raft: Raft): void;
-  /** At the end of a life. */
+  /** Called at the end of a life. */
   onMetrics(metrics: MetricsRegistry): void;
   onFatal(cause: unknown): void;
   /** A node exited because it was removed. */
@@ -120,7 +120,7 @@ export interface Machine {
   readonly clock: NodeClock;
   readonly log: KeptLog;
   settings: NodeSettings;
-  /** The node's life; null while it is down. */
+  /** The node's current life, or null while it is down. */
   life: {
     readonly owner: Owner;
     readonly node: Node;
@@ -129,7 +129,7 @@ export interface Machine {
     readonly kvs: readonly Kv[];
   } | null;
   lives: number;
-  /** Known once the machine is a member; 0 before. */
+  /** The node's id, or 0 until the machine is a member. */
   nodeId: NodeId;
   /** Pending injected disk faults that will make this machine's node exit. */
   faultsDue: number;
@@ -141,7 +141,7 @@ export interface Machine {
   isLeftOut: boolean;
   /** The name of the error with which the node last exited, or '' if there is none. */
   endedBy: string;
-  /** The consensus cores of its present life. */
+  /** The consensus cores of the current life. */
   rafts: Raft[];
 }
 
@@ -193,14 +193,14 @@ export class SimCluster {
     return all[all.length >> 1] as number;
   }
 
-  /** In ascending order, including shards without slots. */
+  /** The shard ids in ascending order, including shards without slots. */
   get shardIds(): GroupId[] {
     const shards = this.truth?.state?.shards ?? [];
     if (shards.length > 0) return shards.map(({ id }) => id);
     return Array.from({ length: this.options.shards }, (_, i) => i + 1);
   }
 
-  /** Including retired shards. */
+  /** The highest group id, including retired shards. */
   get highestGroup(): GroupId {
     return Math.max(this.options.shards, this.truth?.highestGroup ?? 0);
   }
@@ -311,7 +311,7 @@ export class SimCluster {
     return this.machines.find(({ name }) => address === `${name}.clients:7600`)?.settings.grpc ?? address;
   }
 
-  /** A control call from outside, as an administrator makes it. */
+  /** Makes a control call from outside the cluster, as an administrator would. */
   call<M extends ControlMethod>(
     machine: Machine,
     method: M,
@@ -549,7 +549,7 @@ export class SimCluster {
           join: others.map((i) => address(i, 7600)),
           insecure: true,
           logLevel: 'debug',
-          // One draw for the whole cluster.
+          // The whole cluster uses the same random choice.
           reads: options.reads ?? (prng.stream('reads').chance(0.5) ? 'lease' : 'quorum'),
           log: {
             checkpointBytes: options.checkpointBytes,

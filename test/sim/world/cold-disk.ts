@@ -10,7 +10,7 @@ export class SimColdDisk implements ColdDisk {
   readonly records = new Map<string, Uint8Array>();
   /** While this is set, writes fail with this error. */
   failure: Error | null = null;
-  /** How long a write takes at most. */
+  /** The maximum duration of a write. */
   workMsMax = 30;
   /** The size of the largest write. */
   writeBytesMax = 0;

@@ -189,7 +189,7 @@ export class FileTree {
     return names.map((path) => path.slice(path.lastIndexOf('/') + 1)).sort();
   }
 
-  /** Paths of the files, not of the folders, in this folder and below. */
+  /** Returns the paths of all files in this folder and its subfolders. */
   filesBelow(folder: string): string[] {
     const paths: string[] = [];
     for (const [path, inode] of this.names) {
@@ -209,7 +209,7 @@ export class FileTree {
   losePower(prng: Prng, sectorBytes: number): void {
     for (const change of this.changes) if (prng.chance(0.5)) play(this.durableNames, change);
     this.changes = [];
-    // A name in a folder whose own name did not survive can't be reached.
+    // A file is unreachable if its folder's own name didn't survive.
     for (const path of [...this.durableNames.keys()].sort()) {
       const folder = folderOf(path);
       if (folder !== '/' && folder !== '.' && !this.durableNames.has(folder)) this.durableNames.delete(path);

@@ -54,12 +54,12 @@ export class StoreImage {
   private tables = new Map<string, Stored>();
   private log: LoggedBatch[] = [];
   private dropAtOpen: { from: number; count: number } | null = null;
-  /** The present state. */
+  /** The store's current contents. */
   private index = new Map<string, Stored>();
   /** The sorted keys as of the last scan. `isSorted` is true while the list is still complete. */
   private sorted: readonly string[] = [];
   private isSorted = true;
-  /** The life that has it open, or 0. */
+  /** The life that has the store open, or 0. */
   lockedBy = 0;
 
   get size(): number {
@@ -149,7 +149,7 @@ export class StoreImage {
     this.dropAtOpen = { from, count };
   }
 
-  /** Keys in order. */
+  /** Returns the keys in order. */
   keys(): Uint8Array[] {
     return this.ids.map((id) => (this.index.get(id) as Stored).key);
   }

@@ -68,7 +68,7 @@ export class SimDisk {
   roomBytes: number | null = null;
   freeBytes: number;
   totalBytes: number;
-  /** Figures for reports. */
+  /** Statistics for reports. */
   storeWrites = 0;
   syncs = 0;
   crashes = 0;
@@ -172,18 +172,18 @@ export class SimDisk {
     this.falseWrites.push({ target, kind });
   }
 
-  /** Files of a folder and below. */
+  /** Returns the files in a folder and its subfolders. */
   filesBelow(folder: string): string[] {
     return this.tree.filesBelow(folder);
   }
 
-  /** A copy of a file's content as processes see it; null if there is no such file. */
+  /** Returns a copy of a file's content as processes see it, or null if there is no such file. */
   fileBytes(path: string): Uint8Array | null {
     const content = this.tree.get(path)?.seen;
     return content ? content.read(0, content.length) : null;
   }
 
-  /** Keys of a store, as they would be scanned now. */
+  /** Returns a store's keys, as a scan would return them now. */
   storeKeys(path: string): Uint8Array[] {
     return this.image(path).keys();
   }
@@ -237,7 +237,7 @@ export class SimDisk {
     return this.stores.get(path)?.logLength ?? 0;
   }
 
-  /** All records of a store, as they would be scanned now. */
+  /** Returns all of a store's records, as a scan would return them now. */
   storeRecords(path: string): StoreRecord[] {
     return this.image(path).scan({ gte: new Uint8Array(0), lt: new Uint8Array(300).fill(255) });
   }

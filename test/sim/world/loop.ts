@@ -31,7 +31,7 @@ export class SimLoop {
   afterEvent: (() => void) | null = null;
   eventsRun = 0;
 
-  /** Virtual milliseconds since the start of the run; fractions are possible. */
+  /** Virtual milliseconds since the start of the run. The value may be fractional. */
   now(): number {
     return this.timeMs;
   }
@@ -90,7 +90,7 @@ export class SimLoop {
     };
   }
 
-  /** Runs the next event; false when there is none before `untilMs`. */
+  /** Runs the next event. Returns false if there is none before `untilMs`. */
   step(untilMs = Infinity): boolean {
     for (;;) {
       const top = this.heap[0];

@@ -1,10 +1,11 @@
 /**
- * The service `Cache` in the simulator: streams of operations and of maps, carried over simulated byte streams, so
- * that they meet the same delays, resets, partitions and deaths. The server's side is what a node gave its
- * `RpcServer`; the client's side is the port that the SDK uses.
+ * The simulated `Cache` service. Operation streams and shard map streams are carried over simulated byte streams, so
+ * they are subject to the same delays, resets, partitions and crashes. The server side is the handler that a node gave
+ * its `RpcServer`. The client side is the port that the SDK uses.
  *
- * On the byte stream: u8 kind | u32 length | payload. Client: `pipeline`, `watch` or `shardMap` (with its request) first, then
- * `message`s. Server: `opened`, then `message`s, then `end` (reason, a space, words) before it closes.
+ * A frame is `u8 kind | u32 length | payload`. The client first sends `pipeline`, `watch` or `shardMap` (with its
+ * request), and then `message` frames. The server sends `opened`, then `message` frames, and finally `end` (a reason, a
+ * space and a description) before it closes the stream.
  */
 import {
   ByteReader,
@@ -35,7 +36,7 @@ import { FakeCaller } from '../../support/access.js';
 const Kind = { pipeline: 1, shardMap: 2, message: 3, opened: 4, end: 5, watch: 6 } as const;
 const HEAD_BYTES = 5;
 
-/** Where the cache of the node with this gRPC address listens among the byte streams. */
+/** Returns the byte stream address of the `Cache` service on the node with this gRPC address. */
 export function cacheAddress(grpc: string): string {
   return `${grpc}/cache`;
 }
@@ -142,7 +143,7 @@ class ServerCall implements MessageStream, StreamHandler {
     }
   }
 
-  /** The simulated SDK sends no credentials, so its login is decided at once. */
+  /** The simulated SDK sends no credentials, so authentication completes immediately. */
   private open(kind: number, request: Uint8Array): void {
     this.handlers.logIn(this.caller, '', ({ refusal, cache }) => {
       if (refusal !== null) return this.end(refusal);
@@ -168,7 +169,7 @@ export function listenForCache(
   );
 }
 
-/** The SDK's port for one client of the simulation. */
+/** The SDK's port for one simulated client. */
 export class SimCacheTransport implements ClientTransport {
   private readonly open = new Set<ByteStream>();
 

@@ -52,7 +52,7 @@ const POISON = 0xee;
 
 /** One direction of a link. */
 class Direction {
-  /** When the last frame sent in order arrives; the next one does not arrive before. */
+  /** When the last ordered frame arrives. The next frame can't arrive earlier. */
   lastAtMs = 0;
   queuedBytes = 0;
   /** A send was rejected, so the sender is notified when there is capacity. */
@@ -262,7 +262,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       if (connection === null || connection.broken) continue;
       const other = connection.other(end).peers.owner;
       if (this.wire.reaches(this.owner, other) && this.wire.reaches(other, this.owner)) continue;
-      // Some partitions answer with a reset, others with silence until each side gives up.
+      // Some partitions cause a reset. Others are silent until each side times out.
       const silent = this.world.prng.chance(0.5);
       this.breakLink(connection, silent ? this.wire.options.idleMs : this.delay());
     }
@@ -567,7 +567,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     peers.living()?.onHeard(node);
   }
 
-  // --- small things ---
+  // --- helpers ---
 
   private speaks(node: NodeId): boolean {
     const sinceMs = this.wire.loop.now() - SPEAKS_MS;

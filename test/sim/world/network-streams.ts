@@ -286,7 +286,7 @@ class SimStream implements ByteStream {
     }
   }
 
-  /** After `end`: closes both sides once everything arrived. */
+  /** After `end`, closes both sides once all data has arrived. */
   private maybeFinish(): void {
     if (!this.ending || this.closed || this.buffered > 0) return;
     this.destroy();

@@ -16,11 +16,11 @@ export interface SimNetworkOptions {
   readonly reorderMs: number;
   /** The chance per frame that a `forward` or `bulk` link breaks. */
   readonly resetChance: number;
-  /** Chance per piece that a client's stream breaks. */
+  /** The chance per piece that a client's stream breaks. */
   readonly streamResetChance: number;
-  /** Chance that a control call's request or answer is lost. */
+  /** The chance that a control call's request or response is lost. */
   readonly controlLossChance: number;
-  /** A client's bytes are cut into at most this many pieces for each write. */
+  /** Each client write is split into at most this many pieces. */
   readonly piecesMax: number;
   readonly keepAliveMs: number;
   /** How long a silent link is considered up. */
@@ -78,7 +78,7 @@ export interface SimWire {
   reaches(from: Owner, to: Owner): boolean;
   /** A network delay, drawn from the caller's generator. */
   drawDelay(prng: Prng): number;
-  /** Takes an address for a listener; null when it is in use. */
+  /** Reserves an address for a listener. Returns null if the address is in use. */
   bind(address: string, listener: SimListener): string | null;
   release(address: string): void;
   listenerAt(address: string): SimListener | undefined;

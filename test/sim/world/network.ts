@@ -133,7 +133,7 @@ export class SimNetwork implements SimWire {
     this.afterCut();
   }
 
-  /** Cuts a node off from every other known one. */
+  /** Cuts a node off from all other known nodes. */
   isolate(node: NodeId): void {
     for (const other of new Set(this.nodes.values())) {
       if (other === node) continue;
@@ -143,7 +143,7 @@ export class SimNetwork implements SimWire {
     this.afterCut();
   }
 
-  /** Ends every cut. */
+  /** Restores all cut links. */
   heal(): void {
     if (this.cuts.size === 0) return;
     this.cuts.clear();
@@ -152,7 +152,7 @@ export class SimNetwork implements SimWire {
     this.peerWorld.onHeal();
   }
 
-  /** Ends the cut between two nodes. */
+  /** Restores the link between two nodes. */
   healPair(a: NodeId, b: NodeId): void {
     this.healOneWay(a, b);
     this.healOneWay(b, a);
@@ -184,7 +184,7 @@ export class SimNetwork implements SimWire {
     return this.cuts.has(`${from}>${to}`);
   }
 
-  /** Whether anything is cut. */
+  /** Whether any link is cut. */
   get partitioned(): boolean {
     return this.cuts.size > 0;
   }

@@ -13,7 +13,7 @@ const EPOCH_MS = 1_800_000_000_000;
 const TURN_MS = 0.01;
 
 export class NodeClock implements Clock {
-  /** Moves the wall clock; faults change it while the node runs. */
+  /** The wall clock's offset. Faults change it while the node runs. */
   wallOffsetMs = 0;
   private monoRate: number;
   /** The monotonic clock showed `fromMonoMs` at `fromMs`, when its rate was last set. */
@@ -22,7 +22,7 @@ export class NodeClock implements Clock {
 
   constructor(
     private readonly loop: SimLoop,
-    /** Milliseconds of this node's wall clock per true millisecond; near 1. */
+    /** Milliseconds of this node's wall clock per true millisecond. The value is close to 1. */
     private readonly wallRate: number,
     monoStartMs: number,
   ) {

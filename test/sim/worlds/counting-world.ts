@@ -45,7 +45,7 @@ export class CountingWorld extends PlainWorld {
     return figures;
   }
 
-  /** The gauges of a node, by name and labels. */
+  /** Returns a node's gauges, by name and labels. */
   gaugesOf({ life }: Machine): Figures {
     const gauges: Record<string, number> = {};
     for (const { name, read } of life?.metrics.list() ?? [])

@@ -182,7 +182,7 @@ export class DoctorWorld extends PlainWorld {
     };
   }
 
-  /** `/metrics` of the node with this address. */
+  /** Returns the `/metrics` page of the node with this address. */
   pageAt(address: string): string | null {
     const machine = this.cluster.machines.find(
       ({ life, settings }) => life !== null && settings.http === address,

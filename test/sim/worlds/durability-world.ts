@@ -17,7 +17,7 @@ import { PlainWorld } from './plain-world.js';
 const SHARDS = 2;
 const WRITERS = 6;
 const PATIENCE_MS = 60_000;
-/** The pause between a writer's commands while the cluster heals. */
+/** The pause between a writer's commands while the cluster recovers. */
 const SLOW_PACE_MS = 150;
 
 /** What a disk may be doing when the power is cut. */
@@ -67,7 +67,7 @@ export class DurabilityWorld extends PlainWorld {
     seed: number,
     private readonly marks: Marks,
   ) {
-    // With rare checkpoints the logs span many generations.
+    // With infrequent checkpoints, the logs span many generations.
     super(SHARDS, seed, { checkpointEntries: seed % 2 === 0 ? 40 : 200 });
     this.prng = new Prng(seed).stream('campaign');
     this.clients = Array.from(

@@ -1,4 +1,4 @@
-/** Steps for tests in which a planted bug halts the replicas of one of two shards. */
+/** Helpers for tests in which a planted bug halts the replicas of one of two shards. */
 import { expect } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import type { ReplicaStatus } from '../../../src/node/api.js';

@@ -16,7 +16,7 @@ const REQUEST_MS_MAX = 300_000;
 
 /** One request, as its client sees it. */
 export class HttpCall {
-  /** 0 until the response begins. */
+  /** The HTTP status, or 0 until the response begins. */
   status = 0;
   outcome: 'open' | 'whole' | 'cut off' = 'open';
   readonly received = new ByteWriter();
