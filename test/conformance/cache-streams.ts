@@ -207,7 +207,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       );
     });
 
-    it('counts nothing as waiting before the handler wrote something', async () => {
+    it('reports no buffered bytes before the handler writes', async () => {
       const address = await listen();
       const waiting: number[] = [];
       onServe = (one) => waiting.push(one.stream.bufferedBytes());

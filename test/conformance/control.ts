@@ -21,7 +21,7 @@ export interface ControlWorld extends ConformanceWorld {
   readonly client: ControlClient;
   /** An address with port 0. */
   readonly listen: string;
-  /** Closes what the client holds. */
+  /** Closes the client's connections. */
   close(): void;
 }
 
@@ -75,7 +75,7 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
       return outcome as unknown as { failure: ControlFailure | null; response: unknown };
     }
 
-    /** A handler that answers one method; typed loosely, since a test asks for one thing only. */
+    /** A handler that implements one method. It is loosely typed, because each test calls only one method. */
     function answering(answer: (method: string, request: unknown) => unknown): ControlHandler {
       return (method, request, reply) => reply(null, answer(method, request) as never);
     }

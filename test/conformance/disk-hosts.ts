@@ -1,4 +1,4 @@
-/** The simulated disk as a host of the suites: the loop runs until the outcome is settled. */
+/** Runs the conformance suites on the simulated disk. The event loop runs until the promise settles. */
 import { Prng } from '../../src/base/index.js';
 import { SimDisk } from '../sim/world/disk.js';
 import { SimLoop } from '../sim/world/loop.js';
@@ -15,7 +15,7 @@ export function simDiskHost() {
     await Promise.resolve();
     while (!settled) {
       if (!loop.step()) throw new Error('nothing left to happen');
-      for (let i = 0; i < 4; i++) await Promise.resolve(); // lets the promise notice
+      for (let i = 0; i < 4; i++) await Promise.resolve(); // lets the promise callbacks run
     }
     return outcome;
   };

@@ -1,4 +1,4 @@
-/** What every file system port must do: run on the simulated one and on the real one. */
+/** The conformance suite for the file system port. It runs on both the simulated and the real file system. */
 import { expect, it } from 'vitest';
 import type { Files, OpenFile } from '../../src/ports/index.js';
 
@@ -14,7 +14,7 @@ const text = (value: Uint8Array | null): string | null =>
   value === null ? null : new TextDecoder().decode(value);
 
 export function filesSuite(makeHost: () => Promise<FilesHost>): void {
-  /** Calls a method that answers (error, value), and checks that it never answers from inside the call. */
+  /** Calls a method with an (error, value) callback, and checks that the callback never runs synchronously. */
   function call<T>(host: FilesHost, start: (done: (error: Error | null, value: T) => void) => void) {
     return host.wait(
       new Promise<T>((resolve, reject) => {

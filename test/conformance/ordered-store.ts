@@ -8,9 +8,9 @@ import type { OpenOrderedStore, OrderedStore, StoreRange, StoreRecord } from '..
 
 export interface StoreHost {
   readonly open: OpenOrderedStore;
-  /** A path nobody used yet. */
+  /** Returns an unused path. */
   readonly freshPath: () => string;
-  /** Lets completions come until the promise is settled. */
+  /** Processes I/O completions until the promise settles. */
   readonly wait: <T>(outcome: Promise<T>) => Promise<T>;
 }
 
@@ -95,7 +95,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(store);
   });
 
-  it('takes ranges, and limits of count and bytes', async () => {
+  it('reads ranges, with limits on count and bytes', async () => {
     const host = makeHost();
     const { open, write, scan, close } = calls(host);
     const store = await open(host.freshPath());
@@ -112,7 +112,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(store);
   });
 
-  it('copies keys and values: the caller’s buffers are free at once', async () => {
+  it('copies keys and values, so the caller can reuse its buffers immediately', async () => {
     const host = makeHost();
     const { open, scan, close } = calls(host);
     const store = await open(host.freshPath());
@@ -170,7 +170,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(again);
   });
 
-  it('does what a sorted map does, for random batches', async () => {
+  it('behaves like a sorted map for random batches', async () => {
     const host = makeHost();
     const { open, write, scan, close } = calls(host);
     const path = host.freshPath();

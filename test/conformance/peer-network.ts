@@ -23,7 +23,7 @@ class TestNode {
   heard = 0;
   address = '';
   error: (Error & { code?: string }) | null = null;
-  /** Called for each frame instead of keeping it. */
+  /** If set, receives each frame, and the frame isn't recorded. */
   onFrame: ((channel: PeerChannel, frame: Uint8Array) => void) | null = null;
 
   constructor(
@@ -54,7 +54,7 @@ class TestNode {
     return this.events.filter((t) => t === fact).length;
   }
 
-  /** First bytes of the frames of a channel, as one number each. */
+  /** The first byte of each frame on a channel. */
   numbers(channel: PeerChannel): number[] {
     return this.frames
       .filter((f) => f.channel === channel)

@@ -1,4 +1,4 @@
-/** The simulated world for conformance suites: the loop runs until a condition holds. */
+/** The simulated environment for conformance suites. Its event loop runs until a condition is true. */
 import type { SimLoop } from '../sim/world/loop.js';
 import type { ConformanceWorld } from './world.js';
 

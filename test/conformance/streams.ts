@@ -5,7 +5,7 @@ import type { ConformanceWorld } from './world.js';
 
 export interface StreamWorld extends ConformanceWorld {
   create(): StreamListeners;
-  /** A client's side. */
+  /** Opens a client connection. */
   connect(address: string, handler: StreamHandler): ByteStream;
   /** An address with port 0. */
   readonly listen: string;
@@ -116,7 +116,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect(Buffer.from(client.all).toString()).toBe('and back');
     });
 
-    it('hands out plain arrays that nobody changes afterwards', async () => {
+    it('delivers plain arrays that are never modified afterward', async () => {
       const { client, server } = await pair();
       const parts: Uint8Array[] = [];
       server.onData = (bytes) => void parts.push(bytes);
@@ -180,7 +180,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect([client.closes, server.closes, client.late, server.late]).toEqual([1, 1, 0, 0]);
     });
 
-    it('notices that a client has gone', async () => {
+    it('detects that a client has disconnected', async () => {
       const { client, server } = await pair();
       client.open.destroy();
       await world.until('closed', () => server.closes === 1);

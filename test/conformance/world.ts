@@ -11,10 +11,10 @@ export interface ConformanceWorld {
   settle(): Promise<void>;
 }
 
-/** How long a real world may take: generous, since other work shares the machine. */
+/** The timeout in the real environment. It is generous, because other work shares the machine. */
 const REAL_LIMIT_MS = 15_000;
 
-/** Real events: the condition is looked at after every turn of the event loop. */
+/** The real environment. It checks the condition after every turn of the event loop. */
 export const realWorld: ConformanceWorld = {
   async until(what, condition) {
     const endMs = performance.now() + REAL_LIMIT_MS;

@@ -36,7 +36,7 @@ class Shard {
     for (const id of NODES) {
       const replica = w.node(id).replica(SHARD);
       this.reads.set(replica, []);
-      // The order of the log is the order of arrival; reads stand aside.
+      // Writes enter the log in arrival order. Reads bypass the log.
       replica.onHanded = (command) => {
         if (command.kind !== 'read') return;
         replica.handed.pop();
@@ -46,7 +46,7 @@ class Shard {
     this.tell();
   }
 
-  /** The leadership moves: what the old leader has not run is given back, and it may lead again later. */
+  /** Moves the leadership. The old leader rejects the commands that it hasn't run, and may lead again later. */
   move(): void {
     const old = this.w.node(this.leader).replica(SHARD);
     this.leader = this.prng.pick(NODES);
@@ -62,7 +62,7 @@ class Shard {
       const node = this.w.node(id);
       const replica = node.replica(SHARD);
       replica.serves = id === leader;
-      // Everybody but the leader learns of it some time later, or not at all until the next hint.
+      // The other nodes learn about the new leader after a delay, or only from the next hint.
       const late = id === leader ? 0 : this.prng.below(200);
       this.w.world.loop.schedule(0, late, () => {
         if (this.term !== term) return;
@@ -91,7 +91,7 @@ class Shard {
     if (command === undefined) return;
     if (command.afterReads) while (this.readsOf(replica).length > 0) this.runRead(replica);
     const session = sessionOf(command.bytes);
-    // As the state machine does: `resolve` gets the write's answer, or else keeps the write from ever running.
+    // As in the state machine, `resolve` returns the write's result, or prevents the write from ever running.
     if (session !== null && this.ranInSession.has(session)) this.repeated++;
     else if (session !== null && (command.text === 'resolve' || this.ruledOut.has(session))) {
       this.ruledOut.add(session);
@@ -120,7 +120,7 @@ class Shard {
   }
 }
 
-/** Commands name themselves: key `SINK.TOKEN`. */
+/** Each command is identified by its key, `SINK.TOKEN`. */
 function keyOf(command: Handed): string {
   return (command.text.split(' ')[1] ?? '').split('=')[0] ?? '';
 }
@@ -131,11 +131,11 @@ function numberOf(key: string): number {
 
 interface Run {
   readonly sinks: RecordingSink[];
-  /** By sink: whether each command writes. */
+  /** For each sink, whether each of its commands is a write. */
   readonly writes: boolean[][];
   readonly shard: Shard;
   readonly gatewaysAreEmpty: boolean;
-  /** Frames that went by way of a third node. */
+  /** The number of frames that were relayed through a third node. */
   readonly passedOn: number;
 }
 
@@ -146,7 +146,7 @@ interface Cuts {
 }
 const NO_CUTS: Cuts = { chance: 0, msMax: 0 };
 const SHORT_CUTS: Cuts = { chance: 0.02, msMax: 300 };
-/** Commands go around them for a while. */
+/** These cuts last long enough for commands to be relayed through another node. */
 const LONG_CUTS: Cuts = { chance: 0.1, msMax: 2_500 };
 
 function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
@@ -190,7 +190,7 @@ function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
   return { sinks, writes, shard, gatewaysAreEmpty, passedOn };
 }
 
-/** Throws on the first rule that a run broke. */
+/** Throws at the first invariant that the run violated. */
 function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
   expect(gatewaysAreEmpty).toBe(true);
   const ran = new Map<string, number>();
@@ -233,7 +233,7 @@ function checkOrder(
     .map((effect, at) => ({ ...effect, at, number: numberOf(effect.key) }))
     .filter(({ key, at, isWrite }) => {
       if (!key.startsWith(`${connection}.`)) return false;
-      // A read counts by its last run, if that was the one that was answered.
+      // Only a read's last execution counts, and only if the read succeeded.
       return isWrite || (last.get(key) === at && answers.get(String(numberOf(key))) === 'ok');
     });
   let newestWrite = -1;

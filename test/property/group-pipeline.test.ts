@@ -1,8 +1,8 @@
 /**
- * Goal: on a leader, whatever the disk and the followers take their time with, each connection's replies are those of
- * its commands run one after the other, and come from states that all replies agree on.
- * Method: connections with keys of their own, so that a plain map knows every reply; commands are handed in with the
- * flags that a gateway gives them; turns, writes, acknowledgements and confirmations happen in an order drawn by seed.
+ * Goal: however slow the leader's disk and followers are, each connection gets the same replies as if its commands had
+ * run one at a time, and all replies are consistent with each other. Method: each connection has its own keys, so a
+ * plain map predicts every reply. Commands are submitted with the flags that a gateway would set. The seed determines
+ * the order of turns, writes, acknowledgments and confirmations.
  */
 import { CommandFlag } from '../../src/group/index.js';
 import { expect, test } from 'vitest';
@@ -12,7 +12,7 @@ import { Prng } from '../../src/base/index.js';
 
 const CONNECTIONS = 3;
 
-/** A connection, its keys' model, and the replies that it must get. */
+/** A connection, with a model of its keys and its expected replies. */
 class Connection {
   readonly sink = new RecordingSink();
   readonly expected = new Map<number, string>();
@@ -51,7 +51,7 @@ class Connection {
     }
   }
 
-  /** As decision 0001 has it: reads behind pending writes ride in the log, writes name the reads before them. */
+  /** Follows decision 0001: a read after a pending write goes through the log, and a write depends on earlier reads. */
   private hand(command: Uint8Array, token: number, isRead: boolean): void {
     const { replica } = this.t;
     const viaLog = isRead && this.pendingWrites > 0;
@@ -118,7 +118,7 @@ function runPipelines(seed: number, voters: readonly number[]): void {
   }
 }
 
-test('E107 pipelines on a group of one', () => {
+test('E107 pipelines on a group with one replica', () => {
   for (let seed = 1; seed <= 25; seed++) runPipelines(seed, [1]);
 });
 

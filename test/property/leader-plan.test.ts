@@ -1,6 +1,7 @@
 /**
- * Goal: preferred leaders are spread as evenly as replicas allow, by few changes. Method: random placements; the outcome
- * is judged by what could still be handed on, and for small ones by trying every choice of leaders.
+ * Goal: preferred leaders are spread as evenly as the replicas allow, with few changes. Method: for random placements,
+ * check that no further leadership transfer would improve the balance. For small placements, try every choice of
+ * leaders.
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -27,7 +28,7 @@ function clusters(nodesMax: number, shardsMax: number): fc.Arbitrary<Cluster> {
       }));
       const shards = Array.from({ length: shardCount }, (_, i): PlacedShard => {
         const members = new Set<NodeId>();
-        // Low ids lead more.
+        // Nodes with low ids get more replicas.
         for (let r = 0; r < 3; r++) members.add(1 + prng.below(1 + prng.below(nodeCount)));
         return { id: i + 1, nodes: [...members] };
       });
@@ -35,7 +36,7 @@ function clusters(nodesMax: number, shardsMax: number): fc.Arbitrary<Cluster> {
     });
 }
 
-/** The leader of each shard after the plan; 0 where all its nodes leave. */
+/** Each shard's leader after the plan, or 0 if all of the shard's nodes are leaving. */
 function leadersAfter({ nodes, shards }: Cluster): NodeId[] {
   const changes = new Map(planLeaders(nodes, shards).map(({ group, node }) => [group, node]));
   const leaving = new Set(nodes.filter(({ role }) => role === 'leaves').map(({ id }) => id));
@@ -85,7 +86,7 @@ test('leaders that are spread evenly stay', () => {
   );
 });
 
-test('no other choice of leaders is more even, or as even with two changes less', () => {
+test('no other choice of leaders is more even, or equally even with two fewer changes', () => {
   fc.assert(
     fc.property(clusters(5, 7), (cluster) => {
       const stay = cluster.nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id);

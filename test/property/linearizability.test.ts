@@ -25,7 +25,7 @@ import {
 
 const MS = 1e6;
 const ROUNDS = 2_000;
-/** The operation that must take effect before each; -1: none. */
+/** For each operation, the operation that must take effect before it, or -1 if there is none. */
 type Before = ArrayLike<number>;
 
 /**
@@ -67,7 +67,7 @@ interface Flavour {
   readonly evicts?: boolean;
 }
 
-/** What a key of the simulator sees, and what none does: everything at once. */
+/** The operation mixes that the simulator's keys get, plus one that combines everything. */
 const FLAVOURS: Record<string, Flavour> = {
   registers: {
     ops: ['get', 'get', 'put', 'put', 'cas', 'cas', 'put_if_absent', 'put_if_present', 'del', 'cad'],
@@ -134,7 +134,7 @@ const FLAVOURS: Record<string, Flavour> = {
   },
 };
 
-/** A store that does one operation after another, each at a moment of its own. */
+/** A store that runs operations one at a time, each at a distinct moment. */
 class Store {
   private value: string | null = null;
   private version = 0;
@@ -143,7 +143,7 @@ class Store {
 
   constructor(private readonly prng: Prng) {}
 
-  /** The output, and the version behind it. */
+  /** Returns the output and the resulting version. */
   do(line: HistoryLine, atMs: number): { output: HistoryValue; version: number } {
     if (this.value !== null && atMs >= this.endMs) this.set(null, Infinity);
     const was = this.value;
@@ -191,7 +191,7 @@ class Store {
     }
   }
 
-  /** What is there now. */
+  /** The current value. */
   get present(): string | null {
     return this.value;
   }
@@ -214,7 +214,7 @@ class Store {
 interface Drawn {
   readonly lines: readonly HistoryLine[];
   readonly before: readonly number[];
-  /** Exactly what a store did. */
+  /** Whether the history is exactly what the store did. */
   readonly isTrue: boolean;
 }
 
@@ -281,7 +281,7 @@ function evicted(store: Store, i: number): HistoryLine {
   return line;
 }
 
-/** Another output, another version, or another time. */
+/** Falsifies an operation's output, version or time. */
 function wronged(prng: Prng, line: HistoryLine, count: number): HistoryLine {
   if (line.status === 'unknown') return line;
   if (line.version !== undefined && prng.chance(0.5)) {
@@ -294,7 +294,7 @@ function wronged(prng: Prng, line: HistoryLine, count: number): HistoryLine {
 }
 
 for (const [name, flavour] of Object.entries(FLAVOURS)) {
-  test(`random histories of ${name} get the verdict of trying every order`, () => {
+  test(`random histories of ${name} get the same verdict as a brute-force search`, () => {
     const prng = new Prng(name.length);
     const bounds = NO_EXPIRY_SLACK;
     const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
@@ -305,13 +305,13 @@ for (const [name, flavour] of Object.entries(FLAVOURS)) {
       verdicts[verdict]++;
       const isExplained = verdict === 'linearizable';
       const words = `${JSON.stringify(lines)} ${JSON.stringify(before)}`;
-      // What the history says of versions as a whole is known before any order is tried, and only ever adds to it.
+      // Facts about versions are derived from the whole history before any order is tried. They only add constraints.
       const facts = new KeyFacts(lines, bound);
       expect(isExplained, words).toBe(anyOrder(facts.ops, facts.before, bounds));
       if (isTrue) expect(isExplained, words).toBe(true);
       else if (isExplained) expect(anyOrder(lines, before, bounds), words).toBe(true);
     }
-    // Both verdicts must be common, or the comparison says little.
+    // Both verdicts must be common, or the comparison proves little.
     expect(verdicts.linearizable).toBeGreaterThan(100);
     expect(verdicts.violation).toBeGreaterThan(100);
   });

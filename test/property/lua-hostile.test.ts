@@ -6,7 +6,7 @@ import { HostileMode } from '../fuzz/lua/hostile.js';
 
 const PROGRAMS = 400;
 
-it('hostile programs throw nothing, keep to their budget, and give one result in a cold and a warm engine', async () => {
+it('hostile programs never throw, stay within their budget, and have the same result in a cold and a warm engine', async () => {
   const mode = new HostileMode();
   for (let seed = 1; seed <= PROGRAMS; seed++) {
     if (limitsOf(seed).steps >= LARGE_STEPS) continue;

@@ -1,6 +1,7 @@
 /**
- * Goal: the processes of one server never hold two replicas of a shard, and share their machine's replicas evenly. Method: machines
- * in zones, drawn by fast-check; shards are placed, some nodes leave or come, and the plan is carried out on paper.
+ * Goal: one server's processes never hold two replicas of the same shard, and share their machine's replicas evenly.
+ * Method: fast-check generates machines in zones. Shards are placed, some nodes leave or join, and the plan is
+ * simulated.
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -17,7 +18,7 @@ const machines = fc.array(
   { minLength: 1, maxLength: 5 },
 );
 
-test('no plan puts two replicas on one machine, and each shard has as many as there can be', () => {
+test('no plan puts two replicas of a shard on one machine, and each shard has as many replicas as possible', () => {
   fc.assert(
     fc.property(machines, fc.integer({ min: 1, max: 4 }), (drawn, replicas) => {
       const nodes = drawn.flatMap(({ zone, processes }, machine) =>

@@ -35,7 +35,7 @@ interface Counts {
 
 class Load {
   readonly counts: Counts = { answered: new Map(), acknowledged: 0, underLease: 0 };
-  /** Highest number acknowledged, and by when; oldest first. */
+  /** The highest acknowledged number over time, oldest first. */
   private readonly history: { atMs: number; number: number }[] = [{ atMs: -Infinity, number: 0 }];
   private tokens = 0;
 
@@ -69,7 +69,7 @@ class Load {
     const replica = this.hosts.node(node).replica(GROUP);
     if (way === Consistency.linearizable && !replica.serves) return;
     const askedMs = this.now;
-    // The bound is held by the node's own clock.
+    // The node enforces the bound with its own clock.
     const boundMs =
       way === readFlags(Consistency.stale, STALE_MS) ? STALE_MS / this.hosts.node(node).clock.rate : 0;
     const least = this.acknowledged(askedMs - boundMs);
@@ -103,7 +103,7 @@ function play(
   for (let step = 0; step < STEPS; step++) {
     const at = step % CYCLE_STEPS;
     if (at === 0) peers.latencyMs = () => 1;
-    // A replica with a slow clock wins no election: it has to be given the leadership.
+    // A replica with a slow clock never wins an election, so leadership must be transferred to it.
     if (at === 20) handOver(hosts, favoured ?? prng.between(1, 3));
     if (at === 80) disturb(hosts, prng);
     for (const node of [1, 2, 3]) {
@@ -120,7 +120,7 @@ function handOver(hosts: TestHosts, to: number): void {
   for (const node of hosts.nodes) node.replica(GROUP).raft.transferLeader(to);
 }
 
-/** One node's frames take long, in both directions or in one: most often the leader's. */
+/** Delays one node's frames in one or both directions. The node is usually the leader. */
 function disturb(hosts: TestHosts, prng: Prng): void {
   const leader = hosts.nodes.find((node) => node.replica(GROUP).serves)?.id ?? 1;
   const victim = prng.chance(0.7) ? leader : prng.between(1, 3);
@@ -135,7 +135,7 @@ function disturb(hosts: TestHosts, prng: Prng): void {
     (isSlowFrom && from === victim) || (isSlowTo && to === victim) ? delayMs : 1;
 }
 
-/** The slowest over the fastest is at least 0.91: within what the leases allow. */
+/** The slowest rate is at least 0.91 times the fastest, which the leases allow. */
 function drawRates(prng: Prng): number[] {
   return [1, 2, 3].map(() => 0.96 + prng.unit() * 0.09);
 }

@@ -28,7 +28,7 @@ interface Shape {
 }
 
 function clusters(shape: Shape): fc.Arbitrary<Cluster> {
-  // Mostly small ones, which fast-check can shrink to something readable.
+  // Most clusters are small, so that fast-check can shrink a failure to something readable.
   const nodeCount = fc.oneof(
     { weight: 39, arbitrary: fc.integer({ min: 1, max: 14 }) },
     fc.integer({ min: 15, max: 1000 }),
@@ -101,7 +101,7 @@ function loadsOf({ nodes }: Cluster, shards: readonly PlacedShard[]): Map<NodeId
   return loads;
 }
 
-/** Pairs of a shard's replicas in one domain, the widest first. */
+/** Counts the pairs of a shard's replicas that share a failure domain, widest domain first. */
 function sharedPairs(nodes: ReadonlyMap<NodeId, PlacementNode>, members: readonly NodeId[]): number[] {
   const pairs = [0, 0];
   for (const [i, a] of members.entries()) {
@@ -151,7 +151,7 @@ test('every shard gets its replicas, loses none that it needs, and nodes keep to
   );
 });
 
-test('no replica shares a failure domain when another node would spare it that', () => {
+test('no replica shares a failure domain if moving it to another node would avoid that', () => {
   fc.assert(
     fc.property(everything, modes, (cluster, mode) => {
       const { nodes, shards, replicas } = cluster;
@@ -279,7 +279,7 @@ function expectFewMoves(nodeCount: number, shardCount: number, zones: number): v
   );
 }
 
-test('one more node takes its share and little else moves', () => {
+test('a new node takes its share, and few other replicas move', () => {
   fc.assert(
     fc.property(founded, ({ nodeCount, shards, zones }) => expectFewMoves(nodeCount, shards, zones)),
     { numRuns: 100 },
@@ -301,7 +301,8 @@ test('when a node leaves, only its replicas move, except for rounding', () => {
       );
       const its = cluster.shards.filter((shard) => shard.nodes.includes(leaver)).length;
       expect(movesOf(planRelocations(nodes, cluster.shards, 3, 'needed').relocations)).toBe(its);
-      // Of four zones or more one may now have to be in every shard: then others move for balance.
+      // With four or more zones, one zone may now be needed in every shard. Other replicas then move to restore
+      // balance.
       if (zones > 3) return;
       expect(movesOf(planRelocations(nodes, cluster.shards, 3, 'balance').relocations)).toBeLessThanOrEqual(
         its + DETOURS_MAX,

@@ -1,6 +1,6 @@
 /**
- * Goal: replies do not depend on how bytes were cut, in which order shards answered, when turns ran, or how fast the client reads. Method: the
- * same random pipeline through a connection that is treated well and one that is not.
+ * Goal: replies don't depend on how the bytes were split, the order in which shards replied, when turns ran, or how
+ * fast the client reads. Method: the same random pipeline is sent through an ideal connection and a disrupted one.
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -25,14 +25,17 @@ const command = fc.oneof(
   fc.constantFrom(['RANDOMKEY'], ['SCAN', '0', 'COUNT', '10000']),
   fc.constantFrom(['DBSIZE'], ['FLUSHALL'], ['HELLO', '3'], ['HELLO', '2'], ['NOSUCH', 'x'], ['GET']),
 );
-/** More than a command asks at a time: those that it comes to later are to show the same moment of the connection. */
+/**
+ * More shards than a command queries at once. The shards that it queries later must reflect the same point in the
+ * pipeline.
+ */
 const SHARDS = 20;
-/** So little that most answers of a long pipeline find no room at first. */
+/** This limit is so low that most replies to a long pipeline don't fit at first. */
 const OUTPUT_BYTES_MAX = 2 * 1024 * 1024;
 const pipeline = fc.array(command, { minLength: 1, maxLength: 40 });
 
 describe('a pipeline', () => {
-  it('E95 E136 E138 has the replies of the same commands sent one by one, however it is cut, whichever shard is slow, and however the client reads', () => {
+  it('E95 E136 E138 gets the same replies as its commands sent one by one, however it is split, whichever shard is slow, and however the client reads', () => {
     fc.assert(
       fc.property(pipeline, fc.array(fc.nat(), { minLength: 1, maxLength: 50 }), (commands, choices) => {
         const bytes = commands.map((words) => multibulk(...words.map(latin1))).join('');
@@ -63,7 +66,7 @@ describe('a pipeline', () => {
 });
 
 describe('arbitrary bytes', () => {
-  it('E94 never break the server: an answer, an end, or silence', () => {
+  it('E94 never break the server, which replies, closes the connection, or waits', () => {
     const piece = fc.oneof(
       fc.constantFrom(
         '*',
@@ -101,7 +104,7 @@ describe('arbitrary bytes', () => {
   });
 });
 
-/** Only what one byte can hold: requests are built as strings of bytes here. */
+/** Keeps only single-byte characters, because requests are built as byte strings here. */
 function latin1(text: string): string {
   return Buffer.from(text, 'utf8').toString('latin1');
 }

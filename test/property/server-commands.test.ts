@@ -32,7 +32,7 @@ it('server commands return one reply for any arguments', () => {
       for (const [command, subcommand, words] of lines) {
         const before = client.text.length;
         harness.ask(client, multibulk(command, subcommand, ...words));
-        // Changes of the cluster's settings are answered later.
+        // Changes to cluster settings get their reply asynchronously.
         for (const { done } of harness.node.changes.splice(0)) done('');
         harness.settle();
         if (client.ended) return; // it disconnected itself

@@ -1,4 +1,4 @@
-/** Goal: the first placement is complete and even for every size of cluster. Method: many sizes, drawn by seed. */
+/** Goal: the initial placement is complete and even for every cluster size. Method: many seeded random sizes. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
 import { planFirstPlacement } from '../../src/topology/index.js';
@@ -14,7 +14,7 @@ function countsOf(ids: readonly number[], seen: Iterable<number>): Map<number, n
   return counts;
 }
 
-test('replicas and first leaders of two nodes differ by at most one', () => {
+test('the replica counts and preferred leader counts of any two nodes differ by at most one', () => {
   const prng = new Prng(11);
   for (let round = 0; round < 300; round++) {
     const ids = Array.from({ length: prng.between(1, 20) }, (_, i) => i * 3 + 1);

@@ -37,7 +37,7 @@ describe('5.1 terms', () => {
     ['candidate', makeCandidate],
     ['leader', makeLeader],
   ] as const) {
-    test(`a ${name} that sees a larger term takes it over and follows`, () => {
+    test(`a ${name} that sees a higher term adopts it and becomes a follower`, () => {
       const raft = make();
       raft.step(makeMessage('append', { term: 7 }));
       expect([raft.role, raft.term, raft.leader]).toEqual(['follower', 7, 2]);
@@ -156,7 +156,7 @@ describe('5.3 log replication', () => {
     expect(applied.map((entry) => entry.index)).toEqual([1, 2]);
   });
 
-  test('a follower refuses entries that do not follow its log', () => {
+  test('a follower rejects entries that do not follow its log', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1]));
     for (const [prevIndex, prevTerm] of [
       [3, 1],
@@ -201,7 +201,7 @@ describe('5.3 log replication', () => {
     }
   });
 
-  test('a refused append is tried again further back until the logs agree', () => {
+  test('a rejected append is retried further back until the logs agree', () => {
     const raft = makeLeader(IDS, makeEntries([1, 2, 2, 2]));
     raft.step(makeMessage('append_response', { term: 3, index: 4, reject: true, hintIndex: 3, hintTerm: 1 }));
     const [append] = ofType(sent(raft), 'append');
@@ -212,7 +212,7 @@ describe('5.3 log replication', () => {
 describe('5.4 safety', () => {
   test('5.4.1 a vote goes only to a log at least as up to date', () => {
     const cases: [number[], number, number, boolean][] = [
-      // own terms, the candidate's last term and index, granted
+      // the voter's log terms, the candidate's last term, its last index, and whether the vote is granted
       [[1], 1, 1, true],
       [[1], 1, 2, true],
       [[1, 1], 1, 1, false],

@@ -18,7 +18,7 @@ import {
 
 const IDS = [1, 2, 3];
 
-/** Each in term 2, with one entry of term 1 and the rest quiet. */
+/** Each replica is in term 2, has one entry from term 1, and has no messages waiting to be sent. */
 const MAKE: Readonly<Record<Role, () => Raft>> = {
   follower: () => {
     const raft = makeFollower(IDS, makeEntries([1]), {}, { hardState: { term: 2, vote: 3, commit: 0 } });
@@ -93,7 +93,7 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
     read_round: 'leader:',
     read_answer: 'leader:',
     snapshot: 'leader:',
-    // An accepted append of nothing: the probe's answer is still due.
+    // An empty append was accepted. The reply to the probe is still outstanding.
     append_response: 'leader:',
     heartbeat_response: 'leader: append',
     read_round_response: 'leader:',
@@ -154,7 +154,7 @@ for (const role of Object.keys(MAKE) as Role[]) {
       expect(raft.status()).toEqual(before);
     });
 
-    test(`${role} and a ${type} from a stranger or for somebody else`, () => {
+    test(`${role} and a ${type} from an unknown replica or for another replica`, () => {
       const raft = MAKE[role]();
       const before = raft.status();
       expect(outcome(raft, makeMessage(type, { term: 9, from: 8 }))).toBe(`${role}:`);

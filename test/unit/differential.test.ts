@@ -1,4 +1,6 @@
-/** The comparison with Redis allows what docs/reference/redis-compatibility.md allows and no more, and nothing in it depends on luck. */
+/**
+ * The comparison with Redis allows only the differences in docs/reference/redis-compatibility.md, and is deterministic.
+ */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 

@@ -35,7 +35,9 @@ export const theirs = definition['quorate.v1.Cache'] as ServiceDefinition;
 
 export type Plain = Record<string, unknown>;
 
-/** One of our messages as protobufjs wants it: unset where it is zero, so that both must write the same bytes. */
+/**
+ * Converts one of our messages for protobufjs. Zero fields are left unset, so that both encoders write the same bytes.
+ */
 export function toTheirs(message: object): Plain {
   const plain: Plain = {};
   for (const [name, value] of Object.entries(message as Plain)) {
@@ -67,7 +69,7 @@ function fieldToTheirs(value: unknown): unknown {
   return Object.keys(inner).length === 0 ? undefined : inner;
 }
 
-// Arbitrary values. Small and large numbers, since the length of a varint is what goes wrong.
+// Arbitrary values. They include small and large numbers, because bugs tend to depend on a varint's length.
 
 export const uint32 = fc.oneof(
   fc.integer({ min: 0, max: 300 }),
@@ -80,7 +82,7 @@ export const uint64 = fc.oneof(
   fc.integer({ min: 31, max: 53 }).map((bits) => 2 ** bits - 1),
   fc.integer({ min: 31, max: 52 }).map((bits) => 2 ** bits),
 );
-/** In the one form that readers give: a bigint only where a number is not exact. */
+/** Uses the same representation as the readers: a bigint only if a number would be inexact. */
 export const sint64 = fc
   .oneof(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
@@ -148,7 +150,7 @@ export const mapMessage: fc.Arbitrary<MapMessage> = fc.record({
   ),
 });
 
-/** An operation with the fields of every kind; those that its kind does not have are zero. */
+/** An operation with the fields of every operation kind. Fields that its own kind doesn't use are zero. */
 export interface OperationFields {
   readonly id: number;
   readonly key: Uint8Array;
@@ -174,7 +176,7 @@ const NO_FIELDS = {
   delta: 0,
 };
 
-/** The kinds of one key. The others are tables (cache-wire.test.ts). */
+/** The single-key operation kinds. The other kinds use table-driven codecs (cache-wire.test.ts). */
 type KindName = Exclude<keyof typeof OperationKind, 'transaction' | 'scan' | 'clear' | 'call'>;
 
 const KIND_FIELDS: Readonly<Record<KindName, readonly (keyof typeof NO_FIELDS)[]>> = {
@@ -247,7 +249,7 @@ export function writeOperation(w: PipelineRequestWriter, op: OperationFields): v
   }
 }
 
-/** A whole request as data. */
+/** Decodes a whole request into plain data. */
 export function readRequest(message: Uint8Array, reader = new PipelineRequestReader()) {
   reader.reset(message);
   const operations: OperationFields[] = [];
@@ -333,7 +335,7 @@ export function writeResponse({ results, hints, mapVersion, session }: ResponseF
   return w.finish(mapVersion, session);
 }
 
-/** A whole response as data. */
+/** Decodes a whole response into plain data. */
 export function readResponse(message: Uint8Array, reader = new PipelineResponseReader()): ResponseFields {
   reader.reset(message);
   const results: ResultFields[] = [];
@@ -384,11 +386,11 @@ export const MAP_SHAPE: Shape = { 3: {}, 4: { 4: 'packed' }, 5: {} };
 interface RawField {
   readonly field: number;
   readonly wireType: number;
-  /** Behind the tag and, if it has one, the length. */
+  /** The bytes after the tag and the optional length. */
   readonly body: Uint8Array;
 }
 
-/** A message's fields, by a parser of its own that trusts its input. */
+/** Splits a message into fields, with an independent parser that trusts its input. */
 export function splitFields(message: Uint8Array): RawField[] {
   const fields: RawField[] = [];
   let at = 0;
@@ -439,7 +441,7 @@ export function fieldEnds(message: Uint8Array): Set<number> {
   return new Set([0, ...fields.map((_, i) => joinFields(fields.slice(0, i + 1)).length)]);
 }
 
-/** The same message: fields in another order, unknown ones between them, lists unpacked. */
+/** Returns an equivalent encoding, with reordered fields, added unknown fields, and unpacked lists. */
 export function scramble(message: Uint8Array, shape: Shape, prng: Prng): Uint8Array {
   const fields: RawField[] = [];
   for (const raw of splitFields(message)) {
@@ -449,7 +451,7 @@ export function scramble(message: Uint8Array, shape: Shape, prng: Prng): Uint8Ar
     else for (const body of unpack(raw.body)) fields.push({ field: raw.field, wireType: 0, body });
   }
   for (let count = prng.below(3); count > 0; count--) fields.push(unknownField(prng));
-  // Places are drawn for all; then each number's fields take its places in their own order, as lists need it.
+  // Shuffles the positions. Fields with the same number keep their relative order, which lists depend on.
   const places = fields.map((raw) => ({ raw, place: prng.u32() })).sort((a, b) => a.place - b.place);
   const waiting = new Map<number, RawField[]>();
   for (const raw of fields) waiting.set(raw.field, [...(waiting.get(raw.field) ?? []), raw]);

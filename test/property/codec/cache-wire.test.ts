@@ -59,7 +59,7 @@ const condition = fc.integer({ min: 0, max: 2 });
 
 const method = (name: string): MethodDefinition<object, object> =>
   theirs[name] as MethodDefinition<object, object>;
-/** Compared as text: a typed array of some hundred bytes takes long to compare. */
+/** Messages are compared as text, because comparing typed arrays of a few hundred bytes is slow. */
 const hex = (message: Uint8Array): string => Buffer.from(message).toString('hex');
 
 function requestOf(head: object, operations: readonly OperationFields[]): Uint8Array {
@@ -76,7 +76,7 @@ function requestOf(head: object, operations: readonly OperationFields[]): Uint8A
 const request = fc.record({ header, operations: fc.array(operation, { maxLength: 6 }) });
 
 describe.each(['Pipeline', 'BatchWrite'])('the request of %s', (name) => {
-  it('is the bytes that protobufjs writes, and is read back as it was', () => {
+  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
     fc.assert(
       fc.property(request, ({ header: head, operations }) => {
         const ours = requestOf(head, operations);
@@ -89,7 +89,7 @@ describe.each(['Pipeline', 'BatchWrite'])('the request of %s', (name) => {
 });
 
 describe('the request of Pipeline', () => {
-  it('means the same in another order of fields and with unknown ones, also for a reader that was used before', () => {
+  it('decodes the same with reordered and unknown fields, even with a reused reader', () => {
     const reader = new PipelineRequestReader();
     fc.assert(
       fc.property(request, seed, ({ header: head, operations }, s) => {
@@ -99,7 +99,7 @@ describe('the request of Pipeline', () => {
     );
   });
 
-  it('cut at any byte is refused, unless the cut is between two fields', () => {
+  it('is rejected if truncated anywhere except between two fields', () => {
     fc.assert(
       fc.property(request, ({ header: head, operations }) => {
         const message = requestOf(head, operations);
@@ -115,7 +115,7 @@ describe.each([
   ['BatchGet', response.map((fields) => ({ ...fields, hints: [], mapVersion: 0, session: null }))],
   ['BatchWrite', response.map((fields) => ({ ...fields, hints: [], mapVersion: 0, session: null }))],
 ] as const)('the response of %s', (name, arbitrary) => {
-  it('is the bytes that protobufjs writes, and is read back as it was', () => {
+  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
     fc.assert(
       fc.property(arbitrary, (fields) => {
         const ours = writeResponse(fields);
@@ -128,7 +128,7 @@ describe.each([
 });
 
 describe('the response of Pipeline', () => {
-  it('means the same in another order of fields and with unknown ones, also for a reader that was used before', () => {
+  it('decodes the same with reordered and unknown fields, even with a reused reader', () => {
     const reader = new PipelineResponseReader();
     fc.assert(
       fc.property(response, seed, (fields, s) => {
@@ -138,7 +138,7 @@ describe('the response of Pipeline', () => {
     );
   });
 
-  it('cut at any byte is refused, unless the cut is between two fields', () => {
+  it('is rejected if truncated anywhere except between two fields', () => {
     fc.assert(
       fc.property(response, (fields) => checkCuts(writeResponse(fields), readResponse)),
       { numRuns: 15 },
@@ -286,7 +286,7 @@ describe('the message table', () => {
 describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
   const serialize = side === 'request' ? method(name).requestSerialize : method(name).responseSerialize;
 
-  it('is the bytes that protobufjs writes, and is read back as it was', () => {
+  it('encodes to the same bytes as protobufjs, and survives a round trip', () => {
     fc.assert(
       fc.property(arbitrary, (message) => {
         const ours = codec.encode(message);
@@ -296,7 +296,7 @@ describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
     );
   });
 
-  it('means the same in another order of fields, with unknown ones, and with unpacked lists', () => {
+  it('decodes the same with reordered fields, unknown fields and unpacked lists', () => {
     fc.assert(
       fc.property(arbitrary, seed, (message, s) => {
         expect(codec.decode(scramble(codec.encode(message), shape, new Prng(s)))).toEqual(message);
@@ -304,7 +304,7 @@ describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
     );
   });
 
-  it('cut at any byte is refused, unless the cut is between two fields', () => {
+  it('is rejected if truncated anywhere except between two fields', () => {
     fc.assert(
       fc.property(arbitrary, (message) => checkCuts(codec.encode(message), (cut) => codec.decode(cut))),
       { numRuns: 10 },
@@ -313,7 +313,7 @@ describe.each(MESSAGES)('%s', (_, name, side, codec, arbitrary, shape) => {
 });
 
 describe('an error', () => {
-  it('has the same bytes alone as in a result, and is read back as it was', () => {
+  it('has the same bytes alone as in a result, and survives a round trip', () => {
     fc.assert(
       fc.property(errorMessage, (error) => {
         const alone = encodeError(error);
@@ -333,7 +333,7 @@ const DECODERS: readonly [string, (message: Uint8Array) => unknown][] = [
   ...MESSAGES.map(([name, , , codec]) => [name, (message: Uint8Array) => codec.decode(message)] as const),
 ].map(([name, decode]) => [name as string, decode as (message: Uint8Array) => unknown]);
 
-/** Valid messages of all kinds, for bytes that look real. */
+/** Valid messages of all kinds, as a source of realistic bytes. */
 const anyMessage: fc.Arbitrary<Uint8Array> = fc.oneof(
   request.map(({ header: head, operations }) => requestOf(head, operations)),
   fc

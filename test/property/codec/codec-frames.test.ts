@@ -1,6 +1,6 @@
 /**
- * Goal: decoding undoes encoding for frames of any content, in both directions, and random bytes never do worse than
- * `MalformedFrame`. Method: frames drawn from a seeded generator; streams split at random places.
+ * Goal: frames of any content survive a round trip in both directions, and random bytes cause no error other than
+ * `MalformedFrame`. Method: a seeded generator creates frames, and streams are split at random offsets.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { describe, expect, it } from 'vitest';

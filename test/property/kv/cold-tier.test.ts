@@ -1,6 +1,6 @@
 /**
- * A shard with a cold tier answers every command as one without does, whichever keys are on disk. Its log gives the same state
- * on a follower, and so does a snapshot that is read while the state changes.
+ * A shard with a cold tier returns the same replies as a shard without one, whichever keys are on disk. A follower
+ * reaches the same state from the log, or from a snapshot that is read while the state changes.
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, copyBytes, must, Prng } from '../../../src/base/index.js';
@@ -120,7 +120,8 @@ test.each([1, 2])('seed %i', (seed) => {
     if (prng.chance(0.3)) tiered.settle();
     expect(changesOf(tiered, tieredFrom)).toEqual(changesOf(plain, plainFrom));
     if (prng.chance(0.02)) {
-      // At a whole second both tiers have the same keys due. They take their versions in another order.
+      // At a whole second, the same keys are due in both shards. The shards assign versions to them in a different
+      // order.
       plain.nowMs = tiered.nowMs = Math.ceil(tiered.nowMs / 1000) * 1000;
       expect(tiered.reap()).toBe(plain.reap());
     }

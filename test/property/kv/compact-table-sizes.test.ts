@@ -1,7 +1,7 @@
 /**
- * Goal: the compact table keeps every byte of items of all sizes, up to the largest key and value. Method: seeded random
- * operations on a few hundred keys against a map, with sizes mostly at and near those where an item changes its form;
- * all that the table shows is compared, every byte of it.
+ * Goal: the compact table preserves items of all sizes, up to the largest key and value. Method: seeded random
+ * operations on a few hundred keys are compared byte for byte with a map. Most sizes are at or near the thresholds
+ * where an item's encoding changes.
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -13,12 +13,12 @@ import { SEGMENT_BYTES } from '../../../src/kv/table/arenas.js';
 import { LARGE_FROM } from '../../../src/kv/table/segment-store.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 
-/** Key and value together, above which an item is large (`segment-store.ts`). `compare` fails where that is another. */
+/** An item is large if its key and value together exceed this size. `compare` fails if `segment-store.ts` disagrees. */
 const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
 const VALUE_BYTES_MAX = 8 * 1024 * 1024;
 const KEY_COUNT = 400;
 const STEPS = 8000;
-/** Room for keys and values to begin at other places of the noise. */
+/** Extra bytes, so that keys and values can start at different offsets in the noise. */
 const NOISE_SLACK = 2 ** 20;
 /** A bug that leaves an item due forever must fail the test instead of hanging it. */
 const REAP_ROUNDS_MAX = 10_000;
@@ -35,7 +35,7 @@ interface Entry {
   readonly value: Uint8Array;
 }
 
-/** What a frozen view has still to show. */
+/** The items that a frozen view has yet to return. */
 interface Moment {
   readonly view: FrozenItems;
   readonly left: Map<string, Entry>;
@@ -105,7 +105,7 @@ class Exercise {
     if (prng.chance(0.001)) this.clear();
   }
 
-  /** Often of the old length: then the item may take its old place. */
+  /** Often keeps the old length, so that the item can be overwritten in place. */
   private put(key: Key): void {
     const { prng, found, noise } = this;
     const oldPosition = this.look(key, false) ? found.position : -1;
@@ -126,7 +126,7 @@ class Exercise {
     if (found.position === oldPosition) this.reached.add('overwritten in place');
   }
 
-  /** Finds what must be there, and nothing else; removes it if told. */
+  /** Checks that a lookup agrees with the model. Removes the item if `remove` is set. */
   private look({ name, bytes, hash }: Key, remove: boolean): boolean {
     const { table, items, found } = this;
     const isThere = table.find(hash, bytes, 0, bytes.length, found);
@@ -139,13 +139,13 @@ class Exercise {
     return true;
   }
 
-  /** The item that was found. */
+  /** Removes the item that the last lookup found. */
   private remove(name: string): void {
     this.table.remove(this.found);
     this.items.delete(name);
   }
 
-  /** Removes what is due, by the names that the table gives, as replicas do. */
+  /** Removes the expired items by hash and version, as replicas do. */
   private reap(): void {
     const { table, found, items, nowMs } = this;
     for (let round = 0; table.nextDueMs <= nowMs; round++) {
@@ -167,7 +167,7 @@ class Exercise {
     this.moments.push({ view: this.table.freeze(), left: new Map(this.items) });
   }
 
-  /** Reads some items more of the oldest view. */
+  /** Reads a few more items from the oldest view. */
   private readMoment(): void {
     const { view, left } = this.moments[0] as Moment;
     const item = new Item();
@@ -196,7 +196,7 @@ class Exercise {
     expect(this.table.itemCount).toBe(this.items.size);
   }
 
-  /** Some are the beginning of others. */
+  /** Some keys are prefixes of other keys. */
   private randomKey(): Key {
     const { prng } = this;
     const limits = prng.chance(0.8) ? [1, 16, 64, 128, 512] : [SMALL_BYTES_MAX, KEY_BYTES_MAX];
@@ -220,7 +220,7 @@ class Exercise {
     return Math.min(max, Math.max(min, limit + this.prng.between(-2, 2)));
   }
 
-  /** None, soon, or long ago, which takes more bytes. */
+  /** Returns no expiry, a time in the near future, or a time long ago, which takes more bytes to encode. */
   private randomExpiryMs(): number {
     const { prng } = this;
     if (prng.chance(0.7)) return 0;

@@ -1,7 +1,7 @@
 /**
- * Goal: the compact table is a map through everything that its layout does: growth, splits and merges of pages,
- * compaction, moves of segments, frozen views. Method: seeded random operations in fast loops against arrays that tell
- * what must be there, and `check()`, which walks all bytes and compares all counts.
+ * Goal: the compact table behaves like a map through all layout changes: growth, page splits and merges, compaction,
+ * segment moves and frozen views. Method: seeded random operations are compared with arrays of the expected contents.
+ * `check()` also walks all bytes and verifies all counts.
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -12,11 +12,11 @@ import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 
-/** What one write may move at most: the bound of `compact-table.ts`. */
+/** The most items that one write may move, as defined in `compact-table.ts`. */
 const STEP_ITEMS_MAX = 64;
 const SEGMENT_BYTES = 65_536;
 
-/** A table of numbered keys, and what must stand under each. */
+/** A table with numbered keys, and the expected item for each key. */
 class Twin {
   readonly versions: Float64Array;
   readonly expiries: Float64Array;
@@ -60,7 +60,7 @@ class Twin {
     this.table.put(item);
   }
 
-  /** Finds what must be there, and nothing else; removes it if told. */
+  /** Checks that a lookup agrees with the model. Removes the item if `remove` is set. */
   look(n: number, remove: boolean): void {
     const { found, key } = this;
     const end = this.writeKey(n);
@@ -106,7 +106,7 @@ class Twin {
     expect([this.table.itemCount, this.table.contentBytes]).toEqual([this.count, this.bytes]);
   }
 
-  /** Keys of two to four bytes, the number from its lowest byte on. */
+  /** A key is its number in little-endian order, and has two to four bytes. */
   private writeKey(n: number): number {
     const { key } = this;
     key[0] = n;
@@ -117,7 +117,7 @@ class Twin {
   }
 }
 
-/** What a view that is frozen now must show. */
+/** The expected contents of a view that is frozen now. */
 class Moment {
   readonly versions: Float64Array;
   readonly expiries: Float64Array;
@@ -136,7 +136,7 @@ class Moment {
     this.view = twin.table.freeze();
   }
 
-  /** Reads some more of it; true at the end. */
+  /** Reads more of the view. Returns true at the end. */
   read(countMax: number): boolean {
     const item = new Item();
     for (let left = countMax; left > 0; left--) {
@@ -376,7 +376,7 @@ describe('frozen views', () => {
     const moment = new Moment(twin);
     moment.read(10);
     for (let n = 0; n < 20_000; n++) twin.put(n, 32, 0);
-    expect(twin.table.memoryBytes).toBeGreaterThan(before * 1.8); // nothing of the view can go
+    expect(twin.table.memoryBytes).toBeGreaterThan(before * 1.8); // the view pins all of its memory
     moment.view.release();
     expect(moment.view.next(new Item())).toBe(false);
     while (twin.table.maintain(1000));

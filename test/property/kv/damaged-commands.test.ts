@@ -1,7 +1,8 @@
 /**
- * Goal: whatever arguments or bytes a command of the registry gets, it has one result, all replicas agree on it, an error changes
- * nothing, and it adds no more than it declared. Method: recorded calls with random and hostile changes, applied to two state
- * machines. One of them pauses at every chance, and is restored from a checkpoint again and again.
+ * Goal: for any arguments or bytes, a registered command has exactly one result, and all replicas agree on it. An error
+ * changes nothing, and a command adds no more memory than it declared. Method: recorded calls are mutated in random and
+ * hostile ways, and applied to two state machines. One of them pauses whenever it can, and is repeatedly restored from
+ * a checkpoint.
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
@@ -23,7 +24,7 @@ import { setRules } from '../../unit/kv/rules/rule-driver.js';
 const OPTIONS = { valueBytesMax: 4096 };
 const PAUSING = { ...OPTIONS, sliceSteps: 1 };
 const ROUNDS = 100;
-/** The most that a packed collection gains when it becomes a tree. It happens once, and no command declares it. */
+/** The most that a packed collection grows when it becomes a tree. This happens once, and no command declares it. */
 const UNPACKING_BYTES_MAX = 3 * PACKED_BYTES_MAX;
 const RULES = setRules(1, {
   'limited:': { bytesMax: 40 },
@@ -80,7 +81,7 @@ function resultOf(kv: Kv, index: number, entry: Uint8Array): string {
 }
 
 test.each([1, 2])(
-  'damaged calls of every command have a result, and the same one on every replica (seed %i)',
+  'mutated calls of every command have the same result on every replica (seed %i)',
   (seed) => {
     const prng = new Prng(seed);
     const leader = new KvDriver(OPTIONS);
@@ -94,13 +95,13 @@ test.each([1, 2])(
     const writers = new Set<Command>();
     for (let round = 0; round < ROUNDS; round++) {
       for (const command of DATA_COMMAND_LIST) {
-        // Commands that delete everything would leave the others little to work on.
+        // Skip most commands that delete everything, so that the other commands have data to work on.
         if (command.isWrite && command.keys.length === 0 && prng.chance(0.8)) continue;
         const call = damagedCall(prng, command);
         const request = prng.chance(0.2) ? cmd.transaction([call]) : call;
         const { charge, itemCount, lastVersion } = kv;
         const { coldItems } = kv.figures();
-        // What a leader does before it appends a request.
+        // Run the checks that a leader runs before it appends a request.
         versionErrorOf(request, 0, request.length, kv.clusterVersion);
         growthOf(request, 0, request.length, kv);
         const { bytes, items } = growth;
@@ -138,7 +139,7 @@ test.each([1, 2])(
       twin.close();
       twin = restored;
     }
-    // The damage leaves enough calls intact.
+    // Enough calls must remain valid after the mutations.
     expect(writers.size).toBeGreaterThan(0.8 * DATA_COMMAND_LIST.filter(({ isWrite }) => isWrite).length);
     expect([...errors]).toEqual(
       expect.arrayContaining([KvError.other, KvError.malformed, KvError.prefixFull]),

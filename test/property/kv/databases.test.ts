@@ -1,7 +1,7 @@
 /**
- * Goal: sixteen databases behave as sixteen maps, whatever happens to whole databases, and however a replica got its state.
- * Method: random commands against `Map`s, some of them in transactions; in between the replica is idle, or is loaded from a
- * snapshot.
+ * Goal: sixteen databases behave like sixteen maps, including under commands on whole databases, however a replica got
+ * its state. Method: random commands, some in transactions, are compared with `Map`s. Between commands, the replica is
+ * idle or is loaded from a snapshot.
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
@@ -10,7 +10,7 @@ import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../uni
 
 const KEYS = ['a', 'b', 'c', 'd'];
 
-/** A command, and what it answers according to the maps, which it changes. */
+/** A command, and a function that applies it to the maps and returns the expected reply. */
 interface Step {
   readonly command: Uint8Array;
   readonly expected: Shown;
@@ -77,7 +77,7 @@ function stepOf(prng: Prng, model: Model, count: number): Step {
   }
 }
 
-test('databases are maps', () => {
+test('databases behave like maps', () => {
   for (let seed = 1; seed <= 20; seed++) {
     const prng = new Prng(seed);
     const model = new Model();

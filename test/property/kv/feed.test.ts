@@ -22,7 +22,7 @@ import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from '../../unit/kv/
 
 interface LoggedEntry {
   readonly term: number;
-  /** Null: of another kind, such as a change of members. */
+  /** Null for other kinds of entries, such as a membership change. */
   readonly data: Uint8Array | null;
 }
 
@@ -97,7 +97,7 @@ class Log {
     }
   }
 
-  /** Names some that are there, and one that is not. */
+  /** Evicts some existing keys and one missing key. */
   private evict(): Uint8Array {
     const { prng, kv } = this;
     const names = kv.dueForReap(Number.MAX_SAFE_INTEGER, prng.below(4)).slice();
@@ -112,7 +112,7 @@ class Log {
   }
 }
 
-/** Follows the log at its own pace, and is put back to a snapshot now and then. */
+/** A replica that follows the log at its own pace, and is occasionally reset to a snapshot. */
 class FollowingReplica {
   kv: Kv;
   applied = 0;
@@ -154,7 +154,7 @@ interface Tally {
   wholes: number;
 }
 
-/** One step of a reader at a replica; the copy is compared wherever its entry is whole. */
+/** Reads once from a replica. The copy is compared with the reference whenever it has received a complete entry. */
 function step(copy: FeedCopy, log: Log, replica: FollowingReplica, bytesMax: number, tally: Tally): void {
   const { kv } = replica;
   const { answer, bytes } = readAt(kv, copy.position, bytesMax);
@@ -261,14 +261,14 @@ test('replicas return the same bytes and the same next position, as far back as 
   expect(compared).toBeGreaterThan(100);
 });
 
-test('a reader can continue from any position that it can have, and from no other', () => {
+test('a reader can resume from every valid position, and from no other', () => {
   const prng = new Prng(7);
   const log = new Log(prng.stream('log'));
   const replica = new FollowingReplica(log, { bytesMax: 1 << 20, eventsMax: 100_000 });
   for (let turn = 0; turn < 150; turn++) log.extend();
   replica.applyTo(150);
   const { feed } = replica.kv;
-  // Every position that was ever true: behind each event of each entry, and behind each entry.
+  // All valid positions: after each event of each entry, and after each entry.
   const real = new Set<string>();
   const show = ({ index, term, version }: FeedPosition): string => `${index} ${term} ${version}`;
   const again = new FollowingReplica(log, { bytesMax: 1 << 20, eventsMax: 100_000 });

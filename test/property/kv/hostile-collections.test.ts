@@ -129,7 +129,7 @@ test.each(TYPE_NAMES)('commands on a %s survive hostile arguments', (type) => {
 
   const play = (words: Words, request: Uint8Array, isRandomRead = false): void => {
     const { lastVersion } = kv;
-    // What a leader does before it appends a request.
+    // Run the checks that a leader runs before it appends a request.
     growthOf(request, 0, request.length, kv);
     if (growth.bytes > 0 && !growth.isEstimate && kv.charge + growth.bytes > MIB) return;
     const entry = encodeEntry((leader.nowMs += 50), [request]);
@@ -183,7 +183,7 @@ test.each([
   'zinterstore t 1 z',
   'zdiffstore t 1 z',
   'zrangestore t z 0 -1',
-])('%s is refused if its result does not fit', (text) => {
+])('%s is rejected if its result does not fit', (text) => {
   const d = new TypesDriver({});
   d.fill('set', 's', 1000);
   d.fill('zset', 'z', 1000);
@@ -192,7 +192,7 @@ test.each([
   d.kv.close();
 });
 
-test('a scan pays for its pattern, and refuses a match that would take too long', () => {
+test('a scan is charged for its pattern, and rejects a match that would take too long', () => {
   const d = new TypesDriver({}, OPTIONS);
   const allBytes = Uint8Array.from({ length: 256 }, (_, i) => i);
   for (let i = 0; i < 5; i++) d.do('sadd varied', [allBytes.with(0, i)]);

@@ -29,7 +29,7 @@ const INT64 = (value: bigint): boolean => value >= -(2n ** 63n) && value < 2n **
 interface Cell {
   readonly value: string;
   readonly version: number;
-  /** Infinity: never. */
+  /** Infinity if the key never expires. */
   readonly expiryMs: number;
 }
 
@@ -168,7 +168,7 @@ class Model {
     return answer;
   }
 
-  /** `expiryMs` 0: stays as it is. */
+  /** An `expiryMs` of 0 leaves the expiry unchanged. */
   getEx(key: string, expiryMs: number): Shown {
     const old = this.live(key);
     const changes = expiryMs !== 0 && (expiryMs !== Infinity || old?.expiryMs !== Infinity);
@@ -177,12 +177,12 @@ class Model {
     return answer;
   }
 
-  /** Every living key, in no order. */
+  /** All live keys, in no particular order. */
   keys(): string[] {
     return [...this.cells.keys()].filter((key) => this.live(key) !== undefined);
   }
 
-  /** What a reap of everything due leaves behind. */
+  /** Drops all expired keys, as a complete reap does. */
   dropExpired(): bigint {
     let count = 0n;
     for (const [key, cell] of this.cells) {
@@ -195,7 +195,7 @@ class Model {
   }
 }
 
-/** Draws commands: each as bytes, and as what the model says to it. */
+/** Generates random commands. Each has its encoded bytes and a function that returns the model's reply. */
 class Commands {
   constructor(
     private readonly prng: Prng,
@@ -203,7 +203,7 @@ class Commands {
     private readonly keyCount: number,
   ) {}
 
-  /** Some commands of one key ask for its version, too. */
+  /** Some single-key commands also request the key's version. */
   next(): [Uint8Array, () => Shown] {
     const key = this.key();
     const [command, answer] = this.prng.chance(0.4) ? this.nextEdit(key) : this.nextPlain(key);
@@ -256,7 +256,7 @@ class Commands {
     }
   }
 
-  /** Often the version of before this entry, which may be another one when the command's turn comes. */
+  /** Often returns the key's version from before this entry, which may be outdated by the time the command runs. */
   private expectedVersion(name: string): number {
     const { prng, model } = this;
     if (prng.chance(0.6)) return Number(model.version(name));
@@ -327,7 +327,7 @@ class Commands {
     return new Uint8Array(prng.below(VALUE_BYTES_MAX + 3)).fill(prng.below(256));
   }
 
-  /** An expiry as the command says it, and as a point in time. */
+  /** Returns an expiry both as command options and as an absolute time. */
   private expiry(least: number): [SetOptions, number] {
     const { prng } = this;
     const ms = prng.between(least, 60);
@@ -393,7 +393,7 @@ class Commands {
 
 const OPTIONS = { ...DEFAULTS, valueBytesMax: VALUE_BYTES_MAX };
 
-/** All keys of the shard, a page of `countMax` at a time, sorted. */
+/** Scans all of the shard's keys in pages of `countMax`, and returns them sorted. */
 function allKeys(driver: KvDriver, countMax: number): string[] {
   const keys: string[] = [];
   for (let fromHash = 0; fromHash < 2 ** 32;) {
@@ -404,7 +404,7 @@ function allKeys(driver: KvDriver, countMax: number): string[] {
   return keys.sort();
 }
 
-/** Runs random entries on driver and model; the hash after each entry. */
+/** Runs random entries on the driver and the model, and records the state hash after each entry. */
 function runRandom(seed: number, entries: number, keyCount: number): { driver: KvDriver; hashes: string[] } {
   const prng = new Prng(seed);
   const model = new Model();
@@ -467,7 +467,7 @@ test('E93: the same log gives the same hash after every entry, also when it cont
   }
 });
 
-test('writes to different keys in another order give other versions, and so another hash', () => {
+test('reordering writes to different keys changes their versions, and therefore the hash', () => {
   const one = new KvDriver();
   const two = new KvDriver();
   one.apply(cmd.set('a', '1'), cmd.set('b', '2'));
@@ -494,7 +494,7 @@ test('no bytes make apply or read throw, and two replicas reach the same state w
     out.reset();
     a.read(bytes, Math.min(17, bytes.length), bytes.length, START_MS, out);
   }
-  // Changed bytes inside one command leave the others alone.
+  // Mutated bytes inside one command don't affect the other commands.
   expect(
     applyTo(a, encodeEntry(START_MS, [Uint8Array.from([255]), cmd.flush(), cmd.dbsize()]), 8001),
   ).toEqual(['-malformed', 'OK', 0n]);

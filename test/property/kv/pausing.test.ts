@@ -1,6 +1,6 @@
 /**
- * Random transactions and scripts on two shards: one never pauses, and the other pauses at every chance while other code looks
- * at it. They must agree on results and state, and a request that fails must leave no trace.
+ * Runs random transactions and scripts on two shards. One never pauses. The other pauses whenever it can, and is
+ * inspected during the pauses. Both must have the same results and state, and a failed request must leave no trace.
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, Prng } from '../../../src/base/index.js';
@@ -46,7 +46,7 @@ function randomCommand(prng: Prng): Uint8Array {
   return cmd.inDatabase(prng.pick([0, 0, 0, 1]), command);
 }
 
-/** Applies the entry to its end. Returns the results as text, and how often it paused. */
+/** Applies the whole entry. Returns the results as text, and the number of pauses. */
 function applyAll(kv: Kv, index: number, entry: Uint8Array): { results: string[]; pauses: number } {
   const results: string[] = [];
   kv.apply(index, 1, entry, {
@@ -55,7 +55,7 @@ function applyAll(kv: Kv, index: number, entry: Uint8Array): { results: string[]
   });
   let pauses = 0;
   for (; kv.isPaused; pauses++) {
-    // What a leader does between turns.
+    // Inspect the state, as a leader does between turns.
     kv.valueLengthOf(pauses % 3, encodeUtf8('a'), 0, 1);
     kv.encodeReap(NOW_MS + index, 10, new ByteWriter());
     kv.sweep(0, new Item(), () => undefined);

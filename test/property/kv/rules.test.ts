@@ -1,4 +1,4 @@
-/** Rules by key prefix against a model that keeps no counts: it adds up all keys for each write. */
+/** Compares key prefix rules with a model that keeps no counters, and instead adds up all keys on each write. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
@@ -55,7 +55,7 @@ class Model {
 
   constructor(public rules: Rules) {}
 
-  /** Returns whether the step is refused. */
+  /** Returns whether the step is rejected. */
   run(step: Step): boolean {
     if (step.kind === 'rules') this.rules = step.rules;
     const items = this.withoutRules(step);
@@ -107,7 +107,7 @@ class Model {
   }
 }
 
-/** Returns whether the step is refused. */
+/** Returns whether the step is rejected. */
 function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, rules }: Step): boolean {
   const value = 'v'.repeat(length);
   if (kind === 'rules') shard.setRules(rules);
@@ -135,7 +135,7 @@ function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, r
   return false;
 }
 
-it('refusals, usage and expiries are those of the model', () => {
+it('rejections, usage and expiries match the model', () => {
   const property = fc.property(rulesArbitrary, stepsArbitrary, (rules, steps) => {
     const [shard, model] = [new RuleDriver(rules), new Model(rules)];
     for (const step of steps) {
@@ -165,7 +165,7 @@ it('writes during a scan are counted once, also by a replica that starts from a 
     shard.apply(...existing);
     shard.setRules(rules);
     for (const step of steps.slice(0, snapshotAt)) play(shard, step);
-    // Without an engine this replica runs no script, and those of the other one must leave no trace.
+    // This replica has no script engine, so it runs no scripts. The other replica's scripts must leave no trace.
     const follower = loadedFrom(chunksOf(shard.kv), { valueBytesMax: 1 << 20 });
     const snapshotIndex = shard.log.length;
     for (const step of steps.slice(snapshotAt)) {

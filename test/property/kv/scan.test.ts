@@ -1,7 +1,7 @@
 /**
- * Goal: a walk through the keys in pages returns every key that stayed throughout, once, and none that never was, while
- * keys come and go between the pages, the table grows and shrinks, and the state moves to another replica. Method:
- * random histories, told as numbers so that a failure shrinks to a short one.
+ * Goal: a paged scan returns every key that exists throughout the scan exactly once, and no key that never existed.
+ * Between pages, keys are added and removed, the table grows and shrinks, and the state moves to another replica.
+ * Method: random histories, encoded as numbers so that a failure shrinks to a short history.
  */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -17,12 +17,12 @@ const STEP = fc.oneof(
 );
 type Step = typeof STEP extends fc.Arbitrary<infer T> ? T : never;
 
-/** A shard, and which keys it had since the walk began. */
+/** A shard, and the keys that it has had since the scan began. */
 class Walked {
   readonly d = new KvDriver();
-  /** Alive from before the walk until now. */
+  /** Keys that have existed since before the scan began. */
   readonly stayed = new Set<string>();
-  /** Alive at any time since the walk began. */
+  /** Keys that existed at any time during the scan. */
   readonly ever = new Set<string>();
 
   run(step: Step): void {
@@ -49,7 +49,7 @@ class Walked {
   }
 }
 
-/** Walks with `rounds[i]` between pages i and i + 1; how many pages it took. */
+/** Scans all keys, and runs `rounds[i]` between pages i and i + 1. Returns the number of pages. */
 function checkWalk(
   size: number,
   countMax: number,
@@ -91,7 +91,7 @@ describe('a scan of all keys in pages', () => {
     );
   });
 
-  test('E122: the same with a pattern', () => {
+  test('E122: does the same with a pattern', () => {
     const rounds = fc.array(fc.array(STEP, { maxLength: 2 }), { maxLength: 8 });
     fc.assert(
       fc.property(fc.integer({ min: 50, max: 300 }), rounds, (countMax, steps) => {

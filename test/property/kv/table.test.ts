@@ -1,6 +1,7 @@
 /**
- * Goal: the table is a map, whatever is inserted, replaced and removed, while it grows, splits, shrinks and is frozen.
- * Method: random operations against a `Map`, with hashes of few bits too, so that every page overflows and collides.
+ * Goal: the table behaves like a map while it grows, splits, shrinks and is frozen. Method: random inserts,
+ * replacements and removals are compared with a `Map`. Some runs use only a few hash bits, so that every page overflows
+ * and has collisions.
  */
 import { expect, test } from 'vitest';
 import { equalBytes, Prng } from '../../../src/base/index.js';
@@ -70,7 +71,7 @@ function exercise(seed: number, hashMask: number, keyCount: number, steps: numbe
     const hash = hashOf(key);
     const known = model.get(name(key));
     const found = table.find(hash, key, 0, key.length, item);
-    // Plain comparisons where the steps are many: an `expect` costs more than the operation.
+    // Hot loops use plain comparisons, because an `expect` costs more than the operation.
     if (found !== (known !== undefined)) throw new Error(`step ${step}: found ${found}`);
     if (known !== undefined && !sameItem(item, known)) throw new Error(`step ${step}: another item`);
     if (found && prng.chance(growing ? 0.2 : 0.9)) {
@@ -108,7 +109,7 @@ function checkTotals(table: CompactTable, model: ReadonlyMap<string, Model>): vo
   expectSame(drain(table.freeze()), model);
 }
 
-/** A scan shows, in order, the first `countMax` items of the hash and higher ones. */
+/** Checks that a scan returns, in order, the first `countMax` items whose hash is at least the given one. */
 function checkScan(
   table: CompactTable,
   model: ReadonlyMap<string, Model>,
@@ -132,7 +133,7 @@ function checkScan(
   expect(count).toBe(expected.length);
 }
 
-/** Everything due, and nothing else, is found and removed by name. */
+/** Checks that exactly the expired items are found, and removes them by hash and version. */
 function checkDue(
   table: CompactTable,
   model: Map<string, Model>,
@@ -168,7 +169,7 @@ test('the table agrees with a map', () => {
 });
 
 test('the table agrees with a map when only few hash bits differ', () => {
-  exercise(2, 0x3f, 300, 20_000); // low bits alone: no split ever separates them
+  exercise(2, 0x3f, 300, 20_000); // only low bits differ, so no split separates the keys
   exercise(3, 0x80000001 | 0, 200, 20_000);
   exercise(4, 0, 100, 10_000);
 });

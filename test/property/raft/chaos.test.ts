@@ -1,6 +1,6 @@
 /**
- * Goal: Raft's promises hold under any schedule, and end in a working cluster. Method: many seeds of RaftChaos; a
- * failure names its seed (run it alone with RAFT_SEED, run more with RAFT_SEEDS).
+ * Goal: Raft's guarantees hold under any schedule, and the cluster works at the end. Method: RaftChaos runs with many
+ * seeds. A failure reports its seed. Set RAFT_SEED to run only that seed, or RAFT_SEEDS to run more seeds.
  */
 import { expect, test } from 'vitest';
 import { RaftChaos } from '../../support/raft/chaos.js';
@@ -29,11 +29,11 @@ test('E2 E3 E5 E6 E11 E13 E18 E25 E28 E30 E53 one leader per term, equal logs, n
     }
     for (const key of Object.keys(total) as (keyof typeof total)[]) total[key] += chaos.counts[key];
   }
-  // The rarer ways were walked too.
+  // The rare code paths were covered too.
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the same, while members come and go', () => {
+test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the guarantees hold while members are added and removed', () => {
   const total = { changes: 0, joints: 0, refused: 0, removed: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;
@@ -67,7 +67,7 @@ test('E7 E9 E40 a leader with a lease has every committed entry, through crashes
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('the same under schedules with many faults of one kind', () => {
+test('the guarantees hold under schedules with many faults of one kind', () => {
   const profiles: ChaosProfile[] = [
     'votes',
     'majorities',
@@ -96,7 +96,7 @@ test('the same under schedules with many faults of one kind', () => {
   }
 });
 
-test('E145 the same with slow disks, whose replicas lose power before anything is durable', () => {
+test('E145 the guarantees hold with slow disks, whose replicas lose power before anything is durable', () => {
   const total = { elections: 0, crashes: 0, applied: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;

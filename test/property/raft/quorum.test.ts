@@ -1,4 +1,7 @@
-/** Goal: majorities are right, single and joint. Method: many random cases against slow, obvious models. */
+/**
+ * Goal: majorities are computed correctly for single and joint configurations. Method: many random cases are compared
+ * with slow, obviously correct models.
+ */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { quorumNumber, quorumVote } from '../../../src/raft/configuration.js';
@@ -10,7 +13,7 @@ function isMajority(count: number, of: number): boolean {
   return count * 2 > of;
 }
 
-/** The greatest candidate that enough voters of each half have reached. */
+/** The highest number that a majority of each half of the configuration has reached. */
 function dumbNumber(voters: number[], outgoing: number[], numbers: ReadonlyMap<number, number>): number {
   let best = 0;
   for (const candidate of numbers.values()) {
@@ -21,7 +24,10 @@ function dumbNumber(voters: number[], outgoing: number[], numbers: ReadonlyMap<n
   return best;
 }
 
-/** Won if it stays won when all others refuse; lost if it is not won when all others grant. */
+/**
+ * A vote is won if it would be won even if all remaining voters rejected it. It is lost if it wouldn't be won even if
+ * they all granted it.
+ */
 function dumbVote(voters: number[], outgoing: number[], votes: ReadonlyMap<number, boolean>): string {
   const wins = (others: boolean): boolean => {
     const half = (ids: number[]): boolean =>

@@ -1,4 +1,4 @@
-/** The log store against its model (unit/storage/log-model.ts), under crashes and damage. */
+/** Compares the log store with its model (unit/storage/log-model.ts) under crashes and corruption. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
@@ -17,16 +17,19 @@ describe('random changes and crashes', () => {
     forSeeds((seed) => playCrashes(seed, true));
   });
 
-  it('without fsync, a kill loses nothing, and a power loss only clients’ writes since the last other change', () => {
+  it('without fsync, a kill loses nothing, and a power loss loses only client writes since the last change of another kind', () => {
     forSeeds((seed) => playCrashes(seed, false));
   });
 
-  it('E62 after damage to any part of the log, a replica has all its data or is suspect', () => {
+  it('E62 after corruption of any part of the log, a replica has all its data or is suspect', () => {
     forSeeds(runDiskArena);
   });
 });
 
-/** Laps of the journal, a batch that bypasses it, a replaced suffix, a snapshot, a relocation, and removals. */
+/**
+ * Covers journal wraparounds, a batch that bypasses the journal, a replaced suffix, a snapshot, a relocation, and
+ * removals.
+ */
 function playScenario(model: LogModel): void {
   for (const id of [1, 2, 3]) model.create(id);
   model.append(3, [40, 40]);
@@ -55,19 +58,23 @@ describe('a crash at every event', () => {
     expect(generationsOf(world)[0]).not.toMatch(/000001$/);
   });
 
-  it.each(['kill', 'power'] as const)('R27 of drains, relocations and removals loses nothing: %s', (how) => {
-    for (let events = 1, isOver = false; !isOver; events++) {
-      const model = start();
-      model.eventsLeft = events;
-      playScenario(model);
-      isOver = model.eventsLeft > 0;
-      // What the crash leaves differs from event to event, since the disk has drawn other numbers before.
-      model.crash(how);
-      expect(model.recover(), `event ${events}`).toBe(true);
-    }
-  });
+  it.each(['kill', 'power'] as const)(
+    'R27 during drains, relocations and removals loses nothing: %s',
+    (how) => {
+      for (let events = 1, isOver = false; !isOver; events++) {
+        const model = start();
+        model.eventsLeft = events;
+        playScenario(model);
+        isOver = model.eventsLeft > 0;
+        // The outcome of the crash differs for each event, because the disk has consumed different random numbers by
+        // then.
+        model.crash(how);
+        expect(model.recover(), `event ${events}`).toBe(true);
+      }
+    },
+  );
 
-  it.each(['kill', 'power'] as const)('R27 of the opening after a crash loses nothing: %s', (how) => {
+  it.each(['kill', 'power'] as const)('R27 while reopening after a crash loses nothing: %s', (how) => {
     for (let events = 1, isOver = false; !isOver; events++) {
       const model = start();
       model.eventsLeft = 70;

@@ -19,10 +19,10 @@ import {
 } from '../../unit/storage/harness.js';
 
 const GROUPS = 3;
-/** Stands for a pack among the kinds of records. */
+/** The pseudo record kind for a pack. */
 const PACK = -1;
 
-/** Three groups in different states, a tombstone, node values; everything is drained. */
+/** Creates three groups in different states, a tombstone and node values, and drains everything. */
 function makeNode(): StorageWorld {
   const world = new StorageWorld(1);
   world.logSizes = { ...world.logSizes, journalBytes: 32 * 1024 };
@@ -54,7 +54,7 @@ function flipped(bytes: Uint8Array, bit: number): Uint8Array {
   return copy;
 }
 
-/** What a replica needs to keep its promises, in words. */
+/** Describes, as text, the state that a replica needs for Raft's guarantees. */
 function describeGroup(world: StorageWorld, log: LogStore, group: RecoveredGroup): string {
   const { replica, hardState, configuration, truncatedIndex, truncatedTerm, lastIndex } = group;
   const entries = fetchAll(world, log, group.group, truncatedIndex + 1, lastIndex + 1).map(
@@ -81,7 +81,7 @@ function describeNode(world: StorageWorld, log: LogStore): Found {
   };
 }
 
-/** What came of it: 'refused', or how many replicas are suspect. */
+/** Returns the number of suspect replicas, or 'refused' if the node refuses to start. */
 function judge(world: StorageWorld, whole: Found, what: string): number | 'refused' {
   const { error, value: log } = world.openOutcome();
   if (error !== null || log === null) {
@@ -91,7 +91,7 @@ function judge(world: StorageWorld, whole: Found, what: string): number | 'refus
   const found = describeNode(world, log);
   for (const [group, text] of found.groups) expect(text, what).toBe(whole.groups.get(group));
   const suspects = log.recovered.groups.filter((group) => group.suspect !== null);
-  // A tombstone under a damaged key may go unrecognized; then at least the whole node is in doubt.
+  // A tombstone with a corrupt key may go unrecognized. In that case, the whole node must be suspect.
   expect(found.values, what).toBe(whole.values);
   if (suspects.length < GROUPS) expect(found.tombstones, what).toBe(whole.tombstones);
   // New replicas replace the suspect ones, and aren't affected by the earlier corruption.
@@ -138,7 +138,7 @@ describe('a corrupt store', () => {
         tamper(world, path, (batch) => batch.put(key, flipped(value, bit)));
         const outcome = judge(world, whole, `value of ${nameOf(key)}, bit ${bit}`);
         const kind = path === STORE ? (key[4] as number) : PACK;
-        // The state's checksum is over the CRCs, so there it can't be told which record is wrong.
+        // The state's checksum covers the CRCs, so it can't identify which record is corrupt.
         if (path === STORE && bit >= 8 && bit < 40) {
           expect([GROUPS, 'refused']).toContain(outcome);
           continue;
@@ -157,7 +157,7 @@ describe('a corrupt store', () => {
     ]) {
       expect([kind, of(kind)]).toEqual([kind, [1]]); // the replica it belongs to
     }
-    expect(of(RecordKind.checkpoint)).toEqual([0]); // the other one serves
+    expect(of(RecordKind.checkpoint)).toEqual([0]); // the other checkpoint record is used
     expect(of(RecordKind.tombstone)).toEqual(['refused']);
     expect(of(RecordKind.nodeValue)).toEqual(['refused']);
     expect(of(RecordKind.drainMark)).toEqual([GROUPS]);
@@ -168,7 +168,7 @@ describe('a corrupt store', () => {
     const prng = new Prng(63);
     for (const { path, key, value } of records) {
       const bits = new Set(Array.from({ length: 12 }, () => prng.below(key.length * 8)));
-      // The lowest bits of group, kind and index make it another record that might be.
+      // Flipping the lowest bits of the group, kind or index produces another plausible key.
       for (const bit of [24, 25, 32, 33, (key.length - 1) * 8, (key.length - 1) * 8 + 3]) bits.add(bit);
       for (const bit of bits) {
         const world = makeNode();

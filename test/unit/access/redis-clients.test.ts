@@ -15,7 +15,7 @@ const DATA = DATA_COMMANDS.join(' ');
 class Server extends RespHarness {
   readonly admin = this.connect();
 
-  /** Sends the commands at once, and lets time pass for hashes and delays. */
+  /** Sends the commands in one write, and advances time for password hashing and login delays. */
   say(client: FakeStream, ...commands: string[]): string {
     return this.askAndWait(client, commands.map((command) => multibulk(...command.split(' '))).join(''));
   }

@@ -1,4 +1,6 @@
-/** The HTTP listener: answers, the limits of connections and of unread responses, and an address in use. */
+/**
+ * The HTTP listener's responses, its limits on connections and unread responses, and the error for an address in use.
+ */
 import { once } from 'node:events';
 import { IncomingMessage, request, ServerResponse } from 'node:http';
 import { connect, Socket } from 'node:net';
@@ -87,8 +89,8 @@ afterEach(async () => {
   for (const close of closers.splice(0)) await new Promise<void>((resolve) => close(resolve));
 });
 
-describe('the HTTP page', () => {
-  it('answers GET with the handler’s answer, without the query', async () => {
+describe('the HTTP listener', () => {
+  it('passes a GET to the handler without its query, and returns the response', async () => {
     const { bound } = await listen();
     expect(await ask(bound, 'GET', '/status?x=1')).toEqual({
       status: 200,

@@ -1,4 +1,4 @@
-/** The registry as Prometheus text: names, labels, cumulative buckets, and the process's own figures. */
+/** The registry as Prometheus text: names, labels, cumulative buckets, and process metrics. */
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { createPromRenderer, registerProcessMetrics } from '../../../src/adapters/telemetry/prom-metrics.js';
@@ -8,7 +8,7 @@ function render(metrics: MetricsRegistry): Promise<string> {
   return new Promise((resolve) => createPromRenderer(metrics)((text) => resolve(text)));
 }
 
-describe('the page for scrapers', () => {
+describe('the metrics page', () => {
   it('shows counters, gauges and histograms with the prefix', async () => {
     const metrics = new MetricsRegistry();
     metrics.counter('requests_total', 'Requests.', { operation: 'get' }).inc(3);

@@ -55,7 +55,7 @@ class Log {
       .map((line) => JSON.parse(line) as LogFields);
   }
 
-  /** Returns whether the request was followed. */
+  /** Returns whether the request was traced. */
   request(client: string, traceParent = ''): boolean {
     const span = this.tracer.beginRequest('resp', 'set', traceParent, client);
     span?.setKey(encodeUtf8('user:1'));

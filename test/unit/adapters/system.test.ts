@@ -27,9 +27,9 @@ describe('entropy', () => {
 });
 
 describe('crc32', () => {
-  it('does not change with no bytes, whatever their buffer', () => {
+  it('is not changed by an empty array, whatever its buffer', () => {
     const looked = new Uint8Array(0);
-    expect(looked.buffer.byteLength).toBe(0); // from here on it has no memory
+    expect(looked.buffer.byteLength).toBe(0); // after this access, the buffer has no backing memory
     const empties = [
       new Uint8Array(0),
       looked,

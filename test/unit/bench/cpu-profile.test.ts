@@ -1,4 +1,7 @@
-/** Self time from a CPU profile: by function, by module, within a window, with idle time apart. */
+/**
+ * Computes self time from a CPU profile by function and by module, within a time window. Idle time is reported
+ * separately.
+ */
 import { describe, expect, it } from 'vitest';
 
 import { describeProfile, moduleOf, summariseProfiles } from '../../../scripts/bench/profile/cpu-profile.js';

@@ -1,4 +1,4 @@
-/** The pure parts of the load generators: replies counted in any split, and the slot map. */
+/** The pure parts of the load generators: counting replies however they are split, and the slot map. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
@@ -71,7 +71,7 @@ describe('the slot map', () => {
 });
 
 describe('keys', () => {
-  it('are named as the other generators name theirs', () => {
+  it('have the same names as those of the other generators', () => {
     expect(keyName(42)).toBe('key:000000000042');
   });
 

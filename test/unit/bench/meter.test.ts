@@ -1,4 +1,4 @@
-/** Which answers a load generator counts. */
+/** Which replies a load generator counts. */
 import { expect, it } from 'vitest';
 
 import { Meter } from '../../../scripts/bench/load/meter.js';

@@ -7,7 +7,7 @@ import { AXES, drawScaling, type Scaling } from '../../../scripts/bench/scaling/
 const read = (name: string): string =>
   readFileSync(new URL(`../../../docs/benchmarks/${name}`, import.meta.url), 'utf8');
 
-test('the picture in the docs is drawn from the figures beside it, and each curve has every point', () => {
+test('the chart in the docs is drawn from the stored figures, and each curve has every point', () => {
   const scaling = JSON.parse(read('scaling.json')) as Scaling;
   for (const axis of AXES.filter((each) => each in scaling))
     expect(scaling[axis]?.points.map(({ size }) => size)).toEqual(SIZES[axis]);

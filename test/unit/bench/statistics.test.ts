@@ -1,4 +1,4 @@
-/** Medians, spreads and ratios of the benchmark, and the latency histogram against sorting. */
+/** The benchmark's medians, spreads and ratios. Also compares the latency histogram with exact quantiles. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 

@@ -1,4 +1,4 @@
-/** Every benchmark suite loads, explains itself, and rejects a wrong command line before it starts anything. */
+/** Every benchmark suite loads, has help text, and rejects an invalid command line before it starts anything. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 

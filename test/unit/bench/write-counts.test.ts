@@ -1,4 +1,4 @@
-/** Write amplification from the lines of strace. */
+/** Computes write amplification from strace output. */
 import { expect, it } from 'vitest';
 
 import { WriteCounts } from '../../../scripts/bench/fill/write-counts.js';

@@ -54,7 +54,7 @@ describe('workloads', () => {
 });
 
 describe('dialects', () => {
-  it('know how long a reply is, and see a miss', () => {
+  it('predict the length of a reply, and detect a miss', () => {
     const [resp, memcached] = [respDialect(2), memcachedDialect(2)];
     expect(resp.read(0, 2).replyBytes).toBe('*2\r\n$2\r\nxx\r\n$2\r\nxx\r\n'.length);
     expect(resp.problemIn(Buffer.from('*2\r\n$2\r\nxx\r\n'))).toBeNull();

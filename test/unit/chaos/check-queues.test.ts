@@ -8,7 +8,10 @@ import {
   type QueueKind,
 } from '../../../chaos/verdict/check-queues.js';
 
-/** `a` and then `b` were acknowledged, `c` has an unknown outcome, and `d` was refused. `a` was taken, and `b` still waits. */
+/**
+ * `a` and then `b` were acknowledged, `c` has an unknown outcome, and `d` was rejected. `a` was consumed, and `b` is
+ * still queued.
+ */
 function problemsOf(kind: QueueKind, changes: Partial<QueueFindings> = {}): readonly string[] {
   const pushes: QueueFindings['pushes'] = new Map([
     ['a', { status: 'ok', callNs: 1, returnNs: 2 }],

@@ -1,4 +1,4 @@
-/** The checks of the workloads `bank` and `append` pass what is atomic, and refuse what is not. */
+/** The checks for the `bank` and `append` workloads accept atomic histories and reject all others. */
 import { expect, test } from 'vitest';
 
 import type { ListTransaction } from '../../../chaos/history/check-list-append.js';

@@ -9,7 +9,7 @@ import { callFrom } from '../../../chaos/preload/own-address.js';
 let links: Links;
 let node: net.Server;
 let port: number;
-/** What the node at place 1 received. */
+/** The data that node 1 received. */
 let heard: string[];
 const callers: net.Socket[] = [];
 
@@ -31,7 +31,7 @@ afterEach(async () => {
   await new Promise((resolve) => node.close(resolve));
 });
 
-/** From the node at a place; 0: from a client. */
+/** Connects from the node with this number, or from a client if `place` is 0. */
 function call(place: number): net.Socket {
   const localAddress = place === 0 ? {} : { localAddress: callerAddress(place) };
   const caller = net.connect({ port, host: PROXY_HOST, ...localAddress });

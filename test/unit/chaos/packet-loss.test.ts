@@ -1,4 +1,4 @@
-/** Lost packets: nothing gets through a port that loses all, and nothing is lost afterwards. */
+/** Packet loss: no packet gets through a port while the fault is active, and none is lost afterward. */
 import { once } from 'node:events';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,4 +1,4 @@
-/** Against a running cluster the harness stays below its key prefix, and undoes what it began. */
+/** On a running cluster, the harness uses only keys with its prefix, and undoes the changes that it started. */
 import { expect, test } from 'vitest';
 
 import { Prng, slotOfKey } from '../../../src/base/index.js';
@@ -30,7 +30,7 @@ test('a script gets the stored key in both places, and an unknown command is not
   expect(sent.map((words) => words.slice(2))).toEqual([['1', 'run:{k}', 'SET', 'run:{k}', 'v']]);
 });
 
-/** Four nodes and one shard. Requests are carried out at once, and their answers are lost. */
+/** A cluster with four nodes and one shard. Requests take effect immediately, but their responses are lost. */
 function silentCluster(): { stage: Stage; seen: () => ClusterResponse; actions: string[] } {
   const nodes = [1, 2, 3, 4].map((id) => ({ id, state: 'up', isAlive: true }));
   const replicas = [1, 2, 3].map((node) => ({ node }));
@@ -76,7 +76,7 @@ test.each([
   ['migrate', ['migrate', 'migrate']],
   ['split', ['split', 'merge']],
   ['membership', ['drain', 'undrain']],
-] as const)('%s is undone although its answer was lost', async (kind, expected) => {
+] as const)('%s is undone although its response was lost', async (kind, expected) => {
   const { stage, seen, actions } = silentCluster();
   const before = seen();
   const faults = new OutsideFaults(stage);

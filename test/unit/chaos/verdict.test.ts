@@ -85,7 +85,7 @@ test('a stale read that misses a key that existed the whole time is rejected', (
   const written: Step = { op: 'put_if_absent', value: 'a', output: 1, atMs: [0, 5] };
   const read: Step = { op: 'get', output: null, staleMs: 5_000, atMs: [9_000, 9_005] };
   expect(problemsOf(written, read)[0]).toContain('no order explains');
-  // Within the bound the key was not there yet.
+  // Within the staleness bound, the key didn't exist yet.
   expect(problemsOf(written, { ...read, atMs: [4_000, 4_005] })).toEqual([]);
 });
 
@@ -227,7 +227,7 @@ test('an open plan is a problem', () => {
   expect(checkPlans([makePlan(3, { note: 'waits' })]).problems).toEqual(['plan 3 (drain) is running: waits']);
 });
 
-test('a run in which clients got little done is rejected, whatever the harness asked itself', () => {
+test('a run in which clients completed few operations is rejected, not counting requests from the harness', () => {
   const read = (key: string, atMs: number, status: HistoryStatus = 'ok'): Step => ({
     ...{ op: 'get', output: null, key, status, atMs: [atMs, atMs + 1] },
   });
@@ -262,7 +262,7 @@ test('a run with few near hits that relied on the watch, or with few events, is 
 });
 
 test('a near read may show what was replaced within its bound, and nothing older', () => {
-  // Nobody knows whether, or when, the change to 2 took effect.
+  // It is unknown whether or when the change to 2 took effect.
   const problems = (way: 'set' | 'tag', count: number, callMs: number): readonly string[] =>
     checkNear({
       writes: [1_000, null, 5_000].map((returnMs, i) => ({ key: 'k', way, count: i + 1, returnMs })),
@@ -349,7 +349,7 @@ test('a run in which every hand-over was aborted is rejected', () => {
   expect(checkHandOvers([...plans, { ...plan, state: 'done' }], []).problems).toEqual([]);
 });
 
-test('a fault that never ended, and whatever else went wrong on the way, are problems', () => {
+test('a fault that never ended and any other error during the run are problems', () => {
   const ended = { kind: 'kill', node: 1, fromMs: 1_000, untilMs: 2_000 } as const;
   expect(checkCourse({ faults: [ended], mishaps: [] }).problems).toEqual([]);
   const endless = { ...ended, node: 2, untilMs: 0 };
@@ -368,7 +368,7 @@ test('feeds with a gap are rejected, and so are feeds that nobody read or compar
   ]);
 });
 
-test('one leader for each shard, members only and one state of the meta group pass; anything else does not', () => {
+test('the final check requires one leader per shard, no replicas outside the map, and one meta group state', () => {
   const shards = [0, 1].map((id) => ({ id, replicas: [1, 2].map((node) => ({ node, replica: node })) }));
   const nodeWith = (nodeId: number, changes: object = {}): Parameters<typeof findZombies>[0][number] => {
     const role = nodeId === 1 ? 'leader' : 'follower';

@@ -1,4 +1,6 @@
-/** `quorate completion`: every command and flag is offered where it is valid. The shells themselves run the scripts. */
+/**
+ * `quorate completion` offers every command and flag where it is valid. The tests run the scripts in the real shells.
+ */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -51,7 +53,7 @@ describe('completion', () => {
     if (spawnSync(shell, ['--version']).error !== undefined)
       context.skip(`${shell} is not installed (apt-get install ${shell})`);
     const script = await scriptFor(shell);
-    // zsh defines compdef when it begins to complete.
+    // zsh defines compdef only when its completion system is initialized.
     const before = shell === 'zsh' ? 'compdef() { : }\n' : '';
     // The script is too long for an argument.
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-completion-'));

@@ -5,7 +5,7 @@ import type { ConfigRequest } from '../../../src/ports/index.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 
-/** A cluster with three copies of each shard, and what it was asked to change. */
+/** A cluster with three replicas per shard, which records the requested changes. */
 class Copies {
   readonly changes: ConfigRequest[] = [];
 

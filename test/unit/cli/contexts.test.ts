@@ -22,7 +22,9 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-/** Nodes n1 to n3 run, unless they are named in `gone`. Returns the result, and the addresses that were asked. */
+/**
+ * Nodes n1 to n3 are running unless they are listed in `gone`. Returns the result and the addresses that were queried.
+ */
 async function run(line: string, gone: readonly string[] = []): Promise<RanCommand & { asked: string[] }> {
   const cluster = new FakeCluster(({ address, method }) => {
     if (!/^n[123]:1$/.test(address) || gone.includes(address)) return GONE;

@@ -45,7 +45,7 @@ describe('the shape', () => {
     });
   });
 
-  it('is the stored one when nothing else was asked for', () => {
+  it('is the stored one unless another is requested', () => {
     expect(decideShape({ shards: 16 }, SHAPE, 'd')).toEqual({ ok: true, shape: SHAPE });
   });
 
@@ -106,14 +106,14 @@ describe('the directory', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  it('is empty, then ours with its shape', () => {
+  it('is empty at first, and then belongs to the local cluster and stores its shape', () => {
     expect(inspectFolder(path.join(folder, 'none'))).toEqual({ kind: 'empty' });
     expect(inspectFolder(folder)).toEqual({ kind: 'empty' });
     prepareFolder(folder, SHAPE, []);
     expect(inspectFolder(folder)).toEqual({ kind: 'ours', shape: SHAPE });
   });
 
-  it('is not ours when it holds anything else, marker or not', () => {
+  it('is not claimed if it contains other files, with or without a marker', () => {
     writeFileSync(path.join(folder, 'thesis.txt'), '');
     expect(inspectFolder(folder)).toMatchObject({
       kind: 'foreign',
@@ -156,7 +156,7 @@ describe('the directory', () => {
     );
   });
 
-  it('is wiped of what is ours', () => {
+  it('has only the files of the local cluster removed by a wipe', () => {
     prepareFolder(folder, SHAPE, []);
     mkdirSync(path.join(folder, 'n1'));
     writeFileSync(path.join(folder, 'n1', 'x'), '');

@@ -12,7 +12,7 @@ import { runCommand } from '../../support/clients/command-line.js';
 
 const SOUND_PAGE = 'quorate_disk_free_bytes 1000\nquorate_disk_reserve_bytes 100\n';
 
-/** The node has a replica of each group, whose log position follows from the node's number. */
+/** The node has a replica of each group. Its log position is derived from the node id. */
 function makeStatus(nodeId: number, more: Partial<StatusResponse> = {}): StatusResponse {
   const configuration = { voters: [1, 2, 3], homes: [1, 2, 3].map((id) => ({ replica: id, node: id })) };
   const replicas = [0, 1, 2].map((group) => ({

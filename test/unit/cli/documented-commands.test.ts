@@ -1,4 +1,4 @@
-/** The commands, flags and tests in documents exist, and every alert is described. */
+/** Every command, flag and test that the docs mention exists, and every alert is documented. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { beforeAll, expect, it } from 'vitest';

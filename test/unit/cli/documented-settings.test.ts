@@ -1,4 +1,7 @@
-/** The settings in documents and help are valid: every command that starts a node, and every sample of quorate.yaml. */
+/**
+ * The settings in the docs and help texts are valid. This covers every command that starts a node, and every
+ * quorate.yaml sample.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';

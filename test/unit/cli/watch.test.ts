@@ -181,7 +181,7 @@ describe('top', () => {
     expect(loadOf(1, before, { atMs: 3000, metrics: page(5, 5) }).operationsPerSecond).toBe(0);
   });
 
-  it('has what matters within 40 columns, and names silent nodes', () => {
+  it('shows the key figures within 40 columns, and names unresponsive nodes', () => {
     const load = loadOf(1, { atMs: 0, metrics: page(0, 0) }, { atMs: 1000, metrics: page(123_456, 0) });
     const lines = describeLoads([1, 2], [load]).map((line) => line.slice(0, 40));
     expect(lines[0]).toMatch(/^node +ops\/s +p99 +leads +lag/);

@@ -1,4 +1,4 @@
-/** One listener for each signal, however many calls it cancels. */
+/** The client adds one listener per abort signal, however many calls use the signal. */
 import { expect, it } from 'vitest';
 import { ClientWorld, outcomeOf } from './client-world.js';
 

@@ -4,7 +4,7 @@ import { Consistency } from '../../../src/codec/cache/index.js';
 import { slotOfKey } from '../../../src/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
-/** A key of the shard that node 1 leads, of three equal shards. */
+/** A key in the shard that node 1 leads, when there are three equal shards. */
 const KEY = ((): string => {
   for (let i = 0; ; i++) {
     const key = `key-${i}`;

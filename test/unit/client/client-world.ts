@@ -37,7 +37,7 @@ export interface SeenOperation {
   readonly deadlineMs: number;
   readonly consistency: number;
   readonly maxStalenessMs: number;
-  /** SESSION/SEQUENCE, or empty. */
+  /** The session as SESSION/SEQUENCE, or empty if there is none. */
   readonly session: string;
   readonly lowestUnanswered: number;
   readonly shard: number;
@@ -114,7 +114,7 @@ export class FakeNode {
         id: reader.id,
         kind: reader.kind,
         key: decoder.decode(bytes.subarray(reader.keyStart, reader.keyEnd)),
-        // Without its envelope, so that tests can match on a string of digits.
+        // The envelope is removed, so that tests can match on a string of digits.
         value: decoder.decode(decodeEntry(bytes.subarray(reader.valueStart, reader.valueEnd)).payload),
         delta: reader.delta,
         expectedVersion: reader.expectedVersion,
@@ -213,7 +213,7 @@ export class FakeCluster {
     return node;
   }
 
-  /** Shards of equal ranges, one for each leader that is given. */
+  /** Builds a map with one shard per given leader. The shards have equal slot ranges. */
   mapOf(version: number, term: number, leaders: readonly number[], clusterId = 'cluster-1'): MapMessage {
     const size = Math.ceil(16_384 / leaders.length);
     return {

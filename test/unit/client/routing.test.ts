@@ -1,11 +1,12 @@
 /**
- * Where operations go: leaders from the map, leader hints, which of them wins, and how many messages a turn produces.
+ * How operations are routed: by the map's leaders or by leader hints, which takes precedence, and how many messages a
+ * turn produces.
  */
 import { describe, expect, it } from 'vitest';
 import { slotOfKey } from '../../../src/base/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
-/** Keys by shard of a map of three equal shards: the number of the shard, then a number. */
+/** Returns the key with this number in the given shard, for a map with three equal shards. */
 function keyOf(shard: number, number = 0): string {
   for (let i = 0; ; i++) {
     const key = `key-${number}-${i}`;

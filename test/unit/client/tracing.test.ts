@@ -1,4 +1,4 @@
-/** Spans, their context on the wire, and the events for metrics. OpenTelemetry's own SDK records them. */
+/** Spans, their context on the wire, and the events for metrics. The real OpenTelemetry SDK records the spans. */
 import { context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import {

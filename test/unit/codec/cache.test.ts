@@ -167,7 +167,7 @@ describe('rejected requests', () => {
   });
 });
 
-/** A shard of a map, of any length. */
+/** Encodes a body of any length as a shard field of the map. */
 function field4(body: Uint8Array): Uint8Array {
   const w = new WireWriter();
   w.tag(4, 2);

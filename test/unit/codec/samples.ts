@@ -1,4 +1,4 @@
-/** One sample of each message between peers, with no field at its default. */
+/** One sample of each peer message, with a non-default value in every field. */
 import type { BulkFrame, LeadershipEndings, RaftFrameHeader } from '../../../src/codec/index.js';
 import type { Configuration, Message } from '../../../src/raft/index.js';
 

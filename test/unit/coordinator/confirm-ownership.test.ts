@@ -38,7 +38,7 @@ const copying = step(
 );
 const committed = step(copying, 'commit');
 
-/** Polls a driver once, with shards that have applied these maps. A shard without a map doesn't answer. */
+/** Polls a driver once, with shards that have applied these maps. A shard without a map doesn't respond. */
 function poll(state: MetaState, applied: readonly (MetaState | null)[]): MetaState {
   const askShard: CoordinatorPorts['askShard'] = (id, command, done) => {
     const map = applied[id - 1] ?? null;
@@ -85,7 +85,7 @@ it('an older map supplies a lost commit, but only until the shards have confirme
   const stale = recovered(founded);
   const adopted = apply(stale, encodeAdoptShards(committed));
   expect([slotsOf(adopted), openHandOver(adopted)]).toEqual([slotsOf(committed), openHandOver(committed)]);
-  // Scan cursors notice a hand-over by this count.
+  // Scan cursors use this counter to detect a hand-over.
   expect(adopted.routingChanges).toBe(1);
 
   // Both shards are in an attempt that the map doesn't know about. New epochs end that attempt.

@@ -35,7 +35,7 @@ class World {
     this.timers.sort((a, b) => a.atMs - b.atMs);
   }
 
-  /** Returns the step with which the attempt ends; '' if it hasn't after ten minutes. */
+  /** Returns the attempt's final step, or '' if it hasn't finished after ten minutes. */
   run(sealedMsMax = 2000): string {
     const ports: Partial<Record<keyof CoordinatorPorts, unknown>> = {
       state: () => state,
@@ -106,7 +106,7 @@ it('a higher speed takes effect during the wait after a large value', () => {
   expect(world.nowMs).toBeLessThan(6000);
 });
 
-it('a copy from a busy shard is gentle, but keeps 1/32 of the allowed speed if rounds are slow', () => {
+it('a copy from a busy shard is throttled, but keeps 1/32 of the allowed speed if rounds are slow', () => {
   const secondsFor = (copyBytesPerSecondMax: number, delayMs: number): number => {
     const world = new World();
     for (let i = 0; i < 8192; i++) world.source.run(cmd.set(`{a}${i}`, 'v'.repeat(1000)));

@@ -66,7 +66,7 @@ class Cluster {
     return this.shares.find((s) => s.group === group)?.bytesMax ?? 0;
   }
 
-  /** The most that may be in use on a node: the largest of share, budget and use for each replica. */
+  /** The most memory that a node may use. Each replica counts with the largest of its share, budget and usage. */
   committed(node: number): number {
     let sum = 0;
     for (const shard of this.shards) {
@@ -133,7 +133,7 @@ describe('memory shares', () => {
     cluster.limits.set(1, limited);
     cluster.divide();
     const before = cluster.shares;
-    // A new leader of the meta group has reports of the other nodes only.
+    // The meta group's new leader only has reports from the other nodes.
     cluster.limits.delete(1);
     expect(cluster.divide()).toBe(0);
     cluster.limits.set(1, limited);

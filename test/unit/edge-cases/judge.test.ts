@@ -68,7 +68,7 @@ describe('the page', () => {
     expect(updated).toBe(PAGE.replace('`unit/a`, `unit/b`', '`unit/x`'));
   });
 
-  it('in docs/ has a row forevery number, and each states what must hold', () => {
+  it('in docs/ has a row for every number, and each states what must hold', () => {
     const table = readTable(
       readFileSync(new URL('../../../docs/internals/edge-cases.md', import.meta.url), 'utf8'),
     );

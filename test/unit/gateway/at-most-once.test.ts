@@ -11,7 +11,7 @@ import { type FakeReplica, GatewayWorld } from '../../support/loop/gateway.js';
 
 const REASONS = Object.keys(ERROR_REASONS) as ErrorReason[];
 const WRITE = setCommand('counter', 'plus one');
-/** Far beyond every deadline, grace and sweep. */
+/** Much longer than any deadline, grace period or sweep interval. */
 const FOR_EVER_MS = 20_000;
 
 interface Scene {

@@ -9,7 +9,7 @@ function set(key: string, value: number | string): Uint8Array {
   return setCommand(key, String(value));
 }
 
-/** Answers and hints that node `from` sent, decoded. */
+/** The decoded replies and hints that node `from` sent. */
 function answersOf(w: GatewayWorld, from: number): { id: number; text: string; hint: number }[] {
   const answers: { id: number; text: string; hint: number }[] = [];
   const visitor: ForwardVisitor = {
@@ -253,7 +253,7 @@ test('answers that come after the link was lost are dropped', () => {
   w.peers.cut(1, 2);
   w.peers.heal(1, 2);
   w.node(1).submit(sink, 2, set('a', 2));
-  w.node(2).replica(1).ok(); // the answer to the first
+  w.node(2).replica(1).ok(); // the reply to the first attempt
   w.run(100);
   expect(sink.lines).toEqual([]);
   expect(w.node(2).replica(1).texts()).toEqual(['resolve']);

@@ -78,7 +78,7 @@ test('E107 a rejected command is not retried if a later command has overtaken it
   node.submit(sink, 2, set(2));
   w.run(10);
   const leader = w.node(2).replica(1);
-  // The second one ran, and its answer comes first.
+  // The second command ran, and its reply arrives first.
   const first = leader.handed.shift();
   leader.ok();
   w.run(10);
@@ -250,7 +250,7 @@ test.each([
   ['here', 2],
   ['on another node', 1],
 ])(
-  'a write tells its leader, %s, whether its connection waits for nothing else of the shard',
+  'a write to its leader (%s) is flagged if its connection has nothing else pending in the shard',
   (_where, at) => {
     const { w, sink } = cluster();
     const other = new RecordingSink();

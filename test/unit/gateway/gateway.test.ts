@@ -10,7 +10,7 @@ import { step } from '../kv/transactions/part-requests.js';
 /** Replies may be late by one deadline sweep. */
 const SWEEP_MS = 50;
 
-test('a command goes to the local leader and its answer to its sink', () => {
+test('a command goes to the local leader, and its reply goes to its sink', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);

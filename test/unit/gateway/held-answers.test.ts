@@ -1,4 +1,6 @@
-/** Answers to a peer whose link is full: held and sent later, up to a limit, and never over another link. */
+/**
+ * Replies to a peer whose link is full are held, up to a limit, and sent later. They are never sent over another link.
+ */
 import { expect, test } from 'vitest';
 import { Tag } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
@@ -27,7 +29,7 @@ function asked<S extends RecordingSink>(count: number, sink: S): { w: GatewayWor
 test('E71 answers that find the link full reach their commands once it has drained', () => {
   const { w, sink } = asked(6, new RecordingSink());
   w.peers.fill(1);
-  // Over several turns: more than one frame is held.
+  // Use several turns, so that more than one frame is held.
   for (let i = 0; i < 3; i++) {
     w.node(2).replica(1).ok();
     w.run(10);
@@ -62,7 +64,7 @@ test('E101 a peer that reads no replies has its new commands rejected, and its h
   const large = new Uint8Array(1 * MIB);
   large[0] = Tag.bytes;
   new DataView(large.buffer).setUint32(1, large.length - 5);
-  // 100 answers of 1 MiB: 64 MiB are held, and the others are lost.
+  // Of 100 replies of 1 MiB each, 64 MiB are held and the rest are lost.
   for (let i = 0; i < 100; i++) {
     const command = handed.shift();
     command?.sink.onResult(command.token, large, 0, large.length);

@@ -1,4 +1,4 @@
-/** The order in which a node starts its transactions across shards. */
+/** The order in which a node starts its cross-shard transactions. */
 import { expect, it } from 'vitest';
 
 import { Latches, type Latch } from '../../../src/gateway/transactions/latches.js';

@@ -1,4 +1,4 @@
-/** A gateway in front of real state machines, whose commands, seals and new maps come in the order that the test chooses. */
+/** A gateway in front of real state machines. The test controls the order of commands, seals and new maps. */
 import { expect, test } from 'vitest';
 
 import {
@@ -34,7 +34,7 @@ import { encodeEntry, showResult, toBytes } from '../kv/kv-driver.js';
 const ALL = { firstSlot: 0, lastSlot: 16383 };
 const LOW = { firstSlot: 0, lastSlot: 8191 };
 const HIGH = { firstSlot: 8192, lastSlot: 16383 };
-/** A split of the only shard leaves the key b in it, and moves the key a. */
+/** When the only shard is split, key b stays and key a moves. */
 const [STAYS, MOVES] = ['b', 'a'];
 const SCRIPT: Script = {
   digest: 'x'.repeat(20),
@@ -72,7 +72,7 @@ class World extends GatewayWorld {
     this.setMap(0, ALL, NO_SLOTS);
   }
 
-  /** Without a range, the shard has been retired. */
+  /** A shard without a range has been retired. */
   setMap(epoch: number, ...ranges: (SlotRange | null)[]): void {
     const node = this.node(1);
     const shards = ranges.flatMap((slots, i) =>
@@ -91,7 +91,7 @@ class World extends GatewayWorld {
     );
   }
 
-  /** For a split at the middle. */
+  /** Seals the shard for a split in the middle. */
   seal(): void {
     this.setMap(1, ALL, NO_SLOTS);
     this.setOwnership(1, 1, ALL, LOW);
@@ -115,7 +115,7 @@ class World extends GatewayWorld {
     else sink.onResult(token, result, 0, result.length);
   }
 
-  /** Lets the shards answer, within less time than the gateway's timer takes. */
+  /** Lets the shards reply before the gateway's timer fires. */
   serve(): void {
     for (let round = 0; round < 12; round++) {
       this.run(0.01);
@@ -243,7 +243,7 @@ test('a shard that does not report its tag holds back only the commands that sha
   expect(c.results).toEqual([1n, 1n, 2n, 'OK', 11n, 21n]);
 });
 
-test('requests are divided as their front end allows, and a script gets its text for the new shard', () => {
+test('requests are divided as their listener allows, and a script gets its text for the new shard', () => {
   const w = new World();
   const [free, strict, generic] = [
     new Connection('transactions'),

@@ -390,7 +390,7 @@ test('E7 a leader that was replaced while it was paused serves no reads under it
   const t = lessor();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.lease);
-  t.replica.requestReadIndexes(); // it has its index, and has not run yet
+  t.replica.requestReadIndexes(); // the read has its index, but hasn't run yet
   t.step('heartbeat', { from: 3, term: t.replica.raft.term + 1, commit: 0 });
   t.settle();
   expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get a']);

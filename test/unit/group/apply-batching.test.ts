@@ -20,7 +20,7 @@ function append(t: ReplicaUnderTest, bytes = 0): void {
   t.settle();
 }
 
-/** A follower with two committed entries that wait. */
+/** A follower with two committed entries that are waiting to be applied. */
 function follower(): ReplicaUnderTest {
   const t = new ReplicaUnderTest([1, 2, 3]);
   append(t);

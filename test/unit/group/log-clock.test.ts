@@ -49,7 +49,7 @@ test('while it is ahead of the wall clock, it runs 10% slower until they meet', 
 
 test('slewing after a long pause stops where the clocks meet, and does not fall behind', () => {
   const clock = started(1_000_060, 1_000_000);
-  // An hour without a call, 60 ms ahead: 600 ms of slewing would have been enough.
+  // The clock was 60 ms ahead and wasn't read for an hour. 600 ms of slewing would have been enough.
   expect(clock.now(1000 + 3_600_000, 1_000_000 + 3_600_000)).toBeGreaterThanOrEqual(4_600_000 - 1);
 });
 

@@ -25,7 +25,7 @@ test('invalid heartbeats between valid ones, and heartbeats from other terms, ar
   }
 });
 
-/** Five entries of term 1, the first three known to be committed. */
+/** A log with five entries from term 1. The first three are known to be committed. */
 const RAFT = {
   commit: 3,
   lastIndex: 5,
@@ -52,7 +52,7 @@ test.each([
   expect(new LostCommitCheck().contradicts(message, RAFT)).toBe(contradicts);
 });
 
-test('a leader that had it once is not asked again', () => {
+test('a leader that has confirmed the committed entry once is not checked again', () => {
   const check = new LostCommitCheck();
   expect(check.contradicts(append(4, 1), RAFT)).toBe(false);
   expect(check.contradicts(append(2, 1), RAFT)).toBe(false);

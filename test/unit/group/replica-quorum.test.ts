@@ -229,8 +229,8 @@ test('stopping answers every command exactly once, with an accurate outcome', ()
   write(t, sink, 1, 'a'); // appended, so the outcome is unknown
   read(t, sink, 2, 'a'); // read index requested
   t.settle();
-  write(t, sink, 3, 'b'); // open
-  read(t, sink, 4, 'b'); // open
+  write(t, sink, 3, 'b'); // still in an open batch
+  read(t, sink, 4, 'b'); // still in an open batch
   t.replica.stop();
   const lines = sink.take().sort();
   expect(lines.map((line) => line.replace(/ \d+:/, ':'))).toEqual([

@@ -165,7 +165,7 @@ test('E113 ticks missed in a stall count once', () => {
   expect(replica.raft.role).toBe('follower');
 });
 
-/** One tick's time passes, and the loop turns. */
+/** Advances time by one tick, and runs the event loop. */
 function passTick({ timers, world }: Follower): void {
   world.run(10);
   timers.fire();
@@ -208,7 +208,7 @@ test.each([
   },
 );
 
-/** A follower whose timers have `afterEvent`, as those of a server do. */
+/** A follower whose timers support `afterEvent`, like a real server's. */
 function followerWithEarlyTurns(): Follower & { endEvent: () => number } {
   const node = follower();
   const jobs: (() => void)[] = [];

@@ -8,7 +8,7 @@ const HOT = 1;
 const OTHERS = [2, 3, 4, 5];
 const FLUSH_MS = 4;
 const VALUE = new Uint8Array(100_000);
-/** Five times as many as one turn accepts. */
+/** Five times as many writes as one turn accepts. */
 const WRITES_AT_ONCE = 50;
 
 /** Each answered write is followed by another one. */

@@ -1,4 +1,7 @@
-/** Large values on three hosts in simulated time: how often they are sent and read back, and how many a log write takes. */
+/**
+ * Large values on three hosts in simulated time: how often they are sent and read back, and how many fit in a log
+ * write.
+ */
 import { describe, expect, it, vi } from 'vitest';
 import { RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
@@ -43,7 +46,7 @@ describe('large values', () => {
     for (const group of [1, 1, 1, ...groups]) write(hosts, group, sink);
     hosts.world.until(() => sink.lines.length === 7 && groups.every((g) => hosts.agree(g)), 'all is applied');
     expect(sink.lines.filter((line) => !line.endsWith(': ok'))).toEqual([]);
-    // One from a peer, and one of the node's own.
+    // A write has at most one value from a peer and one from the node itself.
     expect(Math.max(...writes.flat())).toBeLessThan(2 * VALUE_BYTES + MIB);
   });
 

@@ -4,7 +4,7 @@ import { getCommand, RecordingSink } from '../../support/loop/commands.js';
 import { TestHosts, TICK_MS } from '../../support/loop/hosts.js';
 import { makeMessage } from '../../support/raft/builders.js';
 
-/** After a tick with this many messages, round 100 of group 1 is sent. */
+/** Simulates a tick with this many messages, and then sends round 100 of group 1. */
 function racing(messages: number): NearestPeer {
   const peer = new NearestPeer();
   for (let round = 1; round <= messages; round++) peer.onSent(1, makeMessage('read_round', { round }));

@@ -11,7 +11,7 @@ class Scene {
   readonly hosts: TestHosts;
   readonly sink = new RecordingSink();
   readonly leader: TestNode;
-  /** Partitioned at the start. */
+  /** The node that is partitioned at the start. */
   readonly away: TestNode;
   private asked = 0;
 

@@ -12,7 +12,7 @@ import { RecencySketch } from '../../../src/kv/eviction/recency-ranking.js';
 import { SegmentStore } from '../../../src/kv/table/segment-store.js';
 import { MOVED_BUCKETS } from '../../../src/kv/eviction/sketch-buckets.js';
 
-/** The bound of `compact-table.ts`, and the rest of a page. */
+/** The limit from `compact-table.ts`, plus the rest of a page. */
 const DUE_ITEMS_MAX = 256 + 100;
 /** How many cleared slots, and how many frames, one write reclaims. */
 const RELAX_MAX = 64;

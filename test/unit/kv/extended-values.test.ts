@@ -1,4 +1,4 @@
-/** Appending to large values and writing into them: what it costs, and that the state is the same as with any other commands. */
+/** Appending to and overwriting parts of large values is cheap, and leads to the same state as other commands do. */
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
@@ -12,7 +12,7 @@ test('E152 appending a byte to a large value does not read the whole value', () 
   const value = 'v'.repeat(32 * MIB);
   d.run(cmd.set('k', value));
   const hash = d.kv.stateHash();
-  // With a pass over the value for each, this would take minutes.
+  // If each append read the whole value, this would take minutes.
   for (let i = 1; i <= 20_000; i++) expect(d.run(cmd.append('k', 'x'))).toBe(BigInt(32 * MIB + i));
   expect(d.kv.stateHash()).not.toBe(hash);
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());

@@ -1,9 +1,10 @@
 /**
- * The bytes of a shard's requests, results and snapshots, pinned in test/golden/kv-v1.json. This build must write exactly
- * these entries, and applying them must give the same results and state. Those of memory budgets, the cold tier and the change
- * feed are pinned next to their tests.
+ * The bytes of a shard's requests, results and snapshots are pinned in test/golden/kv-v1.json. This build must write
+ * exactly these entries, and applying them must give the same results and state. The bytes for memory budgets, the cold
+ * tier and the change feed are pinned next to their own tests.
  *
- * A new command needs no sample here: all commands share one encoding, and its recording in test/data/resp pins its replies.
+ * A new command needs no sample here, because all commands share one encoding, and its recording in test/data/resp pins
+ * its replies.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
@@ -145,13 +146,16 @@ function scripts(): Uint8Array[] {
       byDigest,
       encoded((w) => encodeStoreScript(w, scriptOf(LIMITER), true)),
       byDigest,
-      // Its steps beyond the free ones become work debt, so the state hash pins what instructions cost.
+      // Steps beyond the free allowance become work debt, so the state hash pins the cost of instructions.
       evalCommand('local t = {} for i = 1, 20000 do t[i % 100 .. ""] = i end return #t'),
     ]),
   ];
 }
 
-/** A raise, and then writes: kept, repeated, long, below the lowest, malformed, a read, and one of an ended session. Then the ops of nodes. */
+/**
+ * Starts with a version raise. Then come session writes: a stored one, a duplicate, a long one, one below the lowest
+ * sequence number, a malformed one, a read, and one in an expired session. The ops that nodes send come last.
+ */
 function sessions(): Uint8Array[] {
   const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, lifetimeMs: 600_000 };
   const inSession = (sequence: number, lowestUnanswered: number, command: Uint8Array): Uint8Array =>
@@ -181,7 +185,10 @@ function sessions(): Uint8Array[] {
   ];
 }
 
-/** Pops of a node under `redeliver`: one is settled, one put back, one redelivered, and one stays. One more needs no rule. */
+/**
+ * A node's pops under the `redeliver` rule. One is settled, one is put back, one is redelivered, and one stays pending.
+ * One more pop is put back without needing the rule.
+ */
 function pops(): Uint8Array[] {
   const pop = (sequence: number, session = 77): Uint8Array =>
     ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });

@@ -130,7 +130,7 @@ class Pair {
     });
   }
 
-  /** Returns the batch's state; -1 if the attempt has failed. */
+  /** Returns the batch's state, or -1 if the attempt has failed. */
   copy(copyBytes = 1024 * 1024): number {
     const batch = this.read(copyBytes);
     if (batch === null) return -1;
@@ -489,7 +489,7 @@ function setRule(version: number, options: Partial<RuleOptions>): Uint8Array {
   return encode((w) => encodeSetRules(w, { version, rules: [{ ...rule, ...options }] }));
 }
 
-/** Merges two shards whose last keys have the same hash and version. The one that moves is in `database`. */
+/** Merges two shards whose last keys have the same hash and version. The key that moves is in `database`. */
 function mergeTwins(stays: Uint8Array, database: number, rule: Uint8Array): { pair: Pair; hash: number } {
   const pair = new Pair(true);
   for (const d of pair.both) d.apply(rule);

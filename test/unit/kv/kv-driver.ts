@@ -36,7 +36,10 @@ import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
 export type Bytes = string | Uint8Array;
 
-/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; double: `,text`; a script's reply: `=RESP`; error: `-name` or `-text`; arrays and maps as arrays. */
+/**
+ * A result as a plain value. OK is 'OK', nil is null, and an integer is a bigint. Bytes are `$text`, a text is `+text`,
+ * a double is `,text`, a script's reply is `=RESP`, and an error is `-name` or `-text`. Arrays and maps are arrays.
+ */
 export type Shown = string | null | bigint | Shown[];
 
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
@@ -98,7 +101,7 @@ function encode(write: (w: ByteWriter) => void): Uint8Array {
 }
 
 export interface SetOptions {
-  /** Options as the command takes them: `nx get`. */
+  /** Options in command syntax, such as `nx get`. */
   readonly flags?: string;
   readonly px?: number;
   readonly pxAt?: number;
@@ -110,7 +113,7 @@ function optionsOf({ flags = '', px, pxAt }: SetOptions): Argument[] {
   return pxAt === undefined ? words : [...words, 'pxat', pxAt];
 }
 
-/** Requests as bytes. `call` encodes any other command. */
+/** Encoders for common requests. Use `call` for any other command. */
 export const cmd = {
   get: (key: Bytes) => call('get', key),
   ttl: (key: Bytes) => call('pttl', key),
@@ -142,7 +145,7 @@ export const cmd = {
   append: (key: Bytes, value: Bytes) => call('append', key, value),
   setRange: (key: Bytes, offset: number, value: Bytes) => call('setrange', key, offset, value),
   getEx: (key: Bytes, options: SetOptions = {}) => call('getex', key, ...optionsOf(options)),
-  /** A transaction; watched keys with the versions that they must have. */
+  /** A transaction, with the watched keys and their expected versions. */
   transaction: (
     commands: readonly Uint8Array[],
     watched: readonly (readonly [key: Bytes, version: number, database?: number])[] = [],
@@ -172,7 +175,7 @@ export const cmd = {
     putDatabase(changed, 0, database);
     return changed;
   },
-  /** The same command, its result wrapped with the key's version. */
+  /** Wraps a command so that its result includes the key's version. */
   versioned: (command: Uint8Array) => {
     const wrapped = command.slice();
     wrapped[1] = (wrapped[1] as number) | HeaderFlag.withVersion;
@@ -260,7 +263,10 @@ export function applyTo(kv: Kv, entry: Uint8Array, index: number): Shown[] {
   return results;
 }
 
-/** For comparing a command alone with the same in a transaction or a script, which also records its keys as linked. */
+/**
+ * The state hash without linked keys. Transactions and scripts record their keys as linked, so this is needed to
+ * compare them with a standalone command.
+ */
 export function hashWithoutLinks(kv: Kv): string {
   const { state } = kv as unknown as { state: ShardState };
   const { links } = state;

@@ -1,4 +1,4 @@
-/** The table of key placements, the count of a placement's keys, and the hint in errors. */
+/** The key placement table, counting a placement's keys, and the placement hint in errors. */
 import { expect, test } from 'vitest';
 
 import {

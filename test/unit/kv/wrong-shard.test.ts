@@ -1,4 +1,4 @@
-/** Commands that a stale or wrong map sent to a shard which doesn't have their keys. */
+/** Commands that reach the wrong shard because of a stale or incorrect map. */
 import { expect, test } from 'vitest';
 
 import { slotOfKey } from '../../../src/base/index.js';

@@ -1,4 +1,4 @@
-/** Details of the meta group's commands for hand-overs. The simulator tests their usual course. */
+/** Edge cases of the meta group's hand-over commands. The simulator tests the normal flow. */
 import { expect, it } from 'vitest';
 
 import { KeyPlacements, must, SLOT_COUNT } from '../../../src/base/index.js';

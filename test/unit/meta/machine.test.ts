@@ -81,7 +81,7 @@ test('E45 a snapshot contains state and time, and replaces the present state', (
   a.apply([BOOTSTRAP, makeRegistration('a', 4)], 7000);
   const source = a.machine.snapshot();
   const chunks: Uint8Array[] = [];
-  // Applied while the snapshot is taken: must not be in it.
+  // This entry is applied while the snapshot is taken, so it must not be in the snapshot.
   const hash = a.machine.stateHash();
   a.apply([makeRegistration('late', 5)], 8000);
   for (let chunk = source.next(64); chunk !== null; chunk = source.next(64)) chunks.push(chunk);

@@ -20,7 +20,7 @@ import {
 } from '../../../src/meta/index.js';
 import { makeState } from '../../support/loop/meta.js';
 
-/** Four nodes, four shards of three replicas: node 4 lacks some of them. */
+/** Four nodes and four shards with three replicas each. Node 4 has no replica of some shards. */
 const START = makeState(4);
 const SHARD = START.shards[0]?.id ?? 0;
 
@@ -42,7 +42,7 @@ function planOf(state: MetaState, id = 1): Plan {
   return plan;
 }
 
-/** The shard's replica on its first node goes to the node that has none. */
+/** Moves the shard's first replica to the node that has no replica of the shard. */
 function moveOf(state: MetaState, group = SHARD): NewMove {
   const shard = state.shards.find(({ id }) => id === group);
   const from = shard?.replicas[0];

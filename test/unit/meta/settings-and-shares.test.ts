@@ -1,4 +1,4 @@
-/** Settings of the cluster and shares of memory in the meta group: idempotent and versioned. */
+/** Changes to cluster settings and memory shares in the meta group are idempotent and versioned. */
 import { describe, expect, it } from 'vitest';
 import {
   applyMetaCommand,

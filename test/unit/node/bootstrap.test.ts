@@ -302,7 +302,7 @@ test('sends nothing after it has stopped', () => {
   expect(net.calls.filter((call) => call.from === at(all, 1).address)).toHaveLength(before);
 });
 
-/** Servers of builds that know these cluster versions. */
+/** Servers whose builds support these cluster versions. */
 function builds(...known: VersionRange[]): { net: ControlNet; all: TestServer[]; world: LoopWorld } {
   const world = new LoopWorld(7);
   const net = new ControlNet(world);

@@ -1,4 +1,4 @@
-/** The line of statistics in a node's log. */
+/** The periodic statistics line in a node's log. */
 import { expect, it, vi } from 'vitest';
 
 import { MetricsRegistry } from '../../../src/base/index.js';

@@ -1,4 +1,4 @@
-/** When a node is ready: strict while it starts, and tolerant of single shards after that. */
+/** The readiness check is strict while a node starts, and afterward tolerates a few unavailable shards. */
 import { beforeEach, expect, it } from 'vitest';
 import { META_GROUP, MetricsRegistry } from '../../../src/base/index.js';
 import { nameGroups, Readiness } from '../../../src/node/readiness.js';

@@ -1,4 +1,7 @@
-/** A node may be stopped at any moment of its start, and more than once: each callback is called, and no log is closed twice. */
+/**
+ * A node may be stopped at any point during startup, and more than once. Each callback is called, and no log is closed
+ * twice.
+ */
 import { expect, test } from 'vitest';
 import { must, Prng } from '../../../src/base/index.js';
 import { SafetyCheckers } from '../../sim/checks/checkers.js';
@@ -46,7 +49,7 @@ test.each([
     const life = must(machine.life, 'its life');
     loop.runUntil(loop.now() + momentMs);
     const told: string[] = [];
-    // Stops the node itself: the simulated cluster would end the process after the first callback.
+    // Stop the node directly, because the simulated cluster would kill the process after the first callback.
     life.node.stop(() => told.push('first'));
     life.node.stop(() => told.push('second'));
     loop.runUntil(loop.now() + 5_000);
@@ -55,7 +58,7 @@ test.each([
     loop.runUntil(loop.now() + 1_000);
     expect(told).toEqual(['first', 'second', 'third']);
     expect(cluster.failure).toBeNull();
-    // Nothing holds the disk or the addresses any more: the next start finds both free.
+    // The disk and the addresses have been released, so the next start can use them.
     cluster.crash(machine, 'kill');
     cluster.start(machine);
     loop.runUntil(loop.now() + 5_000);

@@ -36,7 +36,7 @@ function run(cluster: RaftCluster, ticks: number, gone: readonly number[] = []):
   }
 }
 
-/** Replica 1 leads and everybody is up to date. */
+/** Replica 1 is the leader, and all replicas are up to date. */
 function makeLed(voters = IDS): RaftCluster {
   const cluster = new RaftCluster(makeConfiguration(voters), () => OPTIONS);
   cluster.raft(1).campaign();

@@ -1,4 +1,4 @@
-/** Sizes and settings of the cluster: what is accepted, and the errors for the rest. */
+/** Which sizes and cluster settings are accepted, and the errors for invalid ones. */
 import { describe, expect, it } from 'vitest';
 import {
   clusterSettingsOf,

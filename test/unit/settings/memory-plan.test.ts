@@ -1,4 +1,4 @@
-/** The memory that a node uses in addition to its tables, by memory.max. */
+/** The memory that a node uses in addition to its tables, as a function of memory.max. */
 import { expect, it, test } from 'vitest';
 import { feedBytesMax, memoryPlan, tailBytesMax } from '../../../src/settings/index.js';
 

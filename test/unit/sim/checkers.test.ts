@@ -130,7 +130,7 @@ test('S6 an acknowledged value that no committed entry holds', () => {
   expect(s.checkers.violation).toMatch(/S6/);
 });
 
-/** Slots up to `split` are shard 1's, the others shard 2's, each with one replica on its node. */
+/** Slots up to `split` belong to shard 1, and the rest to shard 2. Each shard has one replica, on the given node. */
 const map = (version: number, split: number, nodes: readonly [number, number] = [1, 2]) => ({
   version,
   placements: NO_PLACEMENTS,

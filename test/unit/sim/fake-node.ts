@@ -58,7 +58,7 @@ class Database {
 export function fakeNodes(lie: Lie | null): CreateSimNode {
   let database = new Database();
   return (ports, settings) => {
-    // The first machine's first life begins a new run.
+    // The first process on the first machine starts a new run.
     if (settings.grpc === 'n1:7600' && database.founded && ports.clock.wallMs() % 1e9 < 5)
       database = new Database();
     return new FakeNode(ports, settings, database, lie);

@@ -24,7 +24,7 @@ import {
 
 const MS = 1e6;
 
-/** `op('put', 0, 10, { value: 'a' })`: from 0 to 10 ms; an end of null means that the outcome is unknown. */
+/** `op('put', 0, 10, { value: 'a' })` is a put from 0 to 10 ms. An end of null means that the outcome is unknown. */
 function op(
   kind: HistoryOp,
   callMs: number,
@@ -168,7 +168,7 @@ for (const [name, history] of Object.entries(VERSIONED_BAD)) {
   });
 }
 
-test('a connection that promises the order of writes alone may have its read answered by a later write', () => {
+test('on a connection that guarantees only the order of writes, a read may see a later write', () => {
   const record = (order: 'all' | 'writes'): History => {
     const history = new History();
     const base = { key: 'k', expected: null, ttlMs: 0, callNs: 0, connection: 1, order };
@@ -254,7 +254,7 @@ for (const [name, lines] of Object.entries(BAD)) {
 }
 
 test('a search without enough steps is undecided, and that fails the history', () => {
-  // Without overlap with a late impossible read the search must try all subsets of the unknown increments.
+  // Because of the impossible read, the search must try all subsets of the increments with unknown outcomes.
   const lines = [...Array.from({ length: 24 }, () => incr(0, null, 0)), get(5, 6, '99')];
   expect(checkKey(lines, { stepsMax: 10 }).kind).toBe('undecided');
   const history = new History();
@@ -393,7 +393,7 @@ function versionedHistory(prng: Prng, count: number): HistoryLine[] {
   );
 }
 
-/** Half of them repeat values and count; half write each value once, as the harnesses do. */
+/** Half of the histories repeat values and use counters. The rest write each value once, as the harnesses do. */
 function randomHistory(prng: Prng, count: number): HistoryLine[] {
   const unique = prng.chance(0.5);
   const values = unique ? Array.from({ length: count }, (_, i) => `v${i}`) : ['1', '2'];

@@ -43,7 +43,7 @@ const PLAN: Plan = {
 class Story {
   nowMs = 0;
   state = stateOf([replicaOn(1), replicaOn(2)]);
-  /** Nodes with a replica of shard 1, and with files of one. */
+  /** The nodes that have a replica of shard 1, and those that have its files. */
   holders = [1, 2];
   files = [1, 2];
   isCut = false;

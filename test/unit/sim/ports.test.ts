@@ -3,7 +3,7 @@ import { Prng } from '../../../src/base/index.js';
 import { SimLoop } from '../../sim/world/loop.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from '../../sim/world/ports.js';
 
-test('a fast clock sees its timers early in true time and on time in its own', () => {
+test('with a fast clock, timers fire early in real time but on time by that clock', () => {
   const loop = new SimLoop();
   const clock = new NodeClock(loop, 2, 500);
   const timers = new NodeTimers(loop, loop.owner(), clock, 'timer');
@@ -49,7 +49,7 @@ test('the log keeps its last lines, with the fields of its parents', () => {
   expect(log.tail()[1]).toContain('n1 info three {"group":3,"count":"7"}');
 });
 
-test('compressor and entropy are what their ports promise', () => {
+test('the compressor and the entropy source follow their port contracts', () => {
   const plain = Uint8Array.of(1, 2, 3);
   expect(plainCompressor.decompress(plainCompressor.compress(plain), 3)).toEqual(plain);
   expect(() => plainCompressor.decompress(plain, 2)).toThrow(/expected 2/);

@@ -8,7 +8,7 @@ import { checkKey } from '../../../chaos/history/check-linearizability.js';
 import { decodeHistory, type HistoryLine } from '../../../chaos/history/history-record.js';
 
 const STEPS_MAX = 20_000;
-/** Clocks were off by this much when these were recorded. */
+/** The clock offsets when these histories were recorded. */
 const BOUNDS = { earlyMs: 550, lateMs: 5_400 };
 
 function recorded(name: string): HistoryLine[] {

@@ -28,7 +28,7 @@ test('any few faults of many are found, in their order', () => {
 });
 
 test('every remaining fault is needed, even if a smaller set of other faults would also fail', () => {
-  // Either 3 and 5 together, or 8 alone, or any seven.
+  // The run fails with faults 3 and 5 together, with fault 8 alone, or with any seven faults.
   const fails = (faults: readonly number[]): boolean =>
     (faults.includes(3) && faults.includes(5)) || faults.includes(8) || faults.length >= 7;
   const { faults } = shrink(upTo(12), fails, never);

@@ -87,7 +87,7 @@ test('a batch reports whether a core reaches its throughput target', () => {
   const report = run(1);
   const count = report.acknowledged + report.failed + report.unknown;
   const batch = new Batch();
-  // A little less time, which no rounding turns into more.
+  // Subtract a little time, so that rounding can't put the result below the target.
   batch.add(report, 1, (count / OPERATIONS_TARGET) * 1000 - 0.001);
   expect(batch.targetLines()[0]).toContain(': reached (2000)');
   batch.add(report, 1, (count / OPERATIONS_TARGET) * 1000 + 50);

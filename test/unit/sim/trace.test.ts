@@ -14,7 +14,7 @@ interface Shape {
   event: { name: string; nid: string; conf: string[][]; msg?: Record<string, unknown>; role: string };
 }
 
-/** The lines with one of them changed. */
+/** Returns a copy of the lines with one line changed. */
 function changed(lines: readonly string[], at: number, change: (line: Shape) => void): string[] {
   const line = JSON.parse(lines[at] ?? '') as Shape;
   change(line);

@@ -11,7 +11,7 @@ import { checkpointAt, CONFIGURATION, fetchAll, STORE, StorageWorld } from './ha
 
 const GROUPS = [1, 2, 3];
 const SECTOR_BYTES = 64;
-/** In a `State`, the key of the node's value and the tombstones. */
+/** The key in a `State` for the node's value and the tombstones. */
 const NODE = -1;
 
 /** The log store returned something that it must not. */
@@ -143,7 +143,7 @@ export class LogModel {
     this.saveHardState(id, { commit: index });
   }
 
-  /** Bytes of the entries' data. */
+  /** The total size of the entries' data, in bytes. */
   get liveBytes(): number {
     return [...this.groups.values()]
       .flatMap(({ entries }) => entries)
@@ -180,7 +180,7 @@ export class LogModel {
       this.log.putNodeValue('value', Uint8Array.of((this.value = prng.below(256))));
       this.mustSync = true;
     } else {
-      // Some are larger than a segment, than a pack, and than a piece.
+      // Some entries are larger than a segment, a pack or a piece.
       const size = (): number =>
         prng.chance(0.01) ? prng.pick([2_000, 30_000, 65_520, 270_000]) : prng.below(120);
       this.append(id, Array.from({ length: prng.between(1, 3) }, size), dice < 40 ? prng.below(open + 1) : 0);
@@ -208,7 +208,7 @@ export class LogModel {
     });
   }
 
-  /** Flushes, and waits for that. */
+  /** Flushes, and waits for the flush to finish. */
   commit(): void {
     this.flush();
     while (this.log.writing && this.eventsLeft-- > 0) this.world.loop.step();
@@ -252,7 +252,7 @@ export class LogModel {
     this.world.endLife(how);
   }
 
-  /** Begins to open the log, and runs this many events. Returns whether the opening has ended. */
+  /** Starts opening the log, and runs this many events. Returns whether the open has finished. */
   beginOpening(events: number): boolean {
     let isOpen = false;
     this.world.startOpen(() => (isOpen = true));

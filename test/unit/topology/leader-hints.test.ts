@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { ByteReader, ByteWriter } from '../../../src/base/index.js';
 import { LeaderHints } from '../../../src/topology/index.js';
 
-/** Sends everything after `cursor`; returns the new cursor and how many hints the receiver took. */
+/** Sends all hints after `cursor`. Returns the new cursor and the number of hints that the receiver accepted. */
 function gossip(from: LeaderHints, to: LeaderHints, cursor = 0, countMax = 1000): [number, number] {
   const w = new ByteWriter();
   const next = from.encodeSince(cursor, countMax, w);

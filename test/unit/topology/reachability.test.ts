@@ -1,4 +1,4 @@
-/** Which nodes reach which: only the newest report of each node counts, whichever way it arrived. */
+/** Which nodes can reach each other. Only each node's newest report counts, however it arrived. */
 import { expect, test } from 'vitest';
 
 import { Reachability } from '../../../src/topology/index.js';
@@ -13,7 +13,7 @@ test('a node without a report reaches all others, and a later report replaces an
   expect(hearing.hears(1, 2)).toBe(true);
 });
 
-test('a repeated report is no change, and is not passed on', () => {
+test('a repeated report does not count as a change, and is not passed on', () => {
   const hearing = new Reachability();
   hearing.report(1, 7, [2]);
   const { sequence } = hearing;

@@ -46,7 +46,7 @@ const CALLS = [
   ['Checkpoint', { group: 2, timeoutMs: 9 }, 'checkpoint', { group: 2, timeoutMs: 9 }],
 ] as const;
 
-it('has a call foreverything that an administrator does', async () => {
+it('has a call for everything that an administrator does', async () => {
   const seen: { method: string; request: unknown }[] = [];
   await listen((method, request, reply) => {
     seen.push({ method, request });

@@ -1,4 +1,7 @@
-/** The gRPC server against odd and hostile clients, over real sockets. Its only method sends each message back. */
+/**
+ * Tests the gRPC server with unusual and hostile clients over real sockets. The server's only method echoes each
+ * message.
+ */
 import { once } from 'node:events';
 import http2 from 'node:http2';
 import net from 'node:net';

@@ -76,7 +76,7 @@ function listen(
   });
 }
 
-/** Accepts connections without serving them. `served` has those that would be served. */
+/** Accepts connections without serving them. `served` lists the connections that would be served. */
 function accept(
   options: Partial<Parameters<typeof acceptGrpcConnections>[1]>,
 ): Promise<World & { served: net.Socket[] }> {
@@ -327,7 +327,7 @@ describe('the gRPC listener', () => {
     expect(counter(world.metrics, 'connections_cut_off_total', 'output_limit')).toBe(1);
   });
 
-  it('gives a call less time than its client does, so that a late answer comes before the client resets it', async () => {
+  it('gives a call less time than its client does, so that a late response arrives before the client resets the call', async () => {
     const deadlinesMs: number[] = [];
     const world = await listen({
       ...cacheThat(() => null),

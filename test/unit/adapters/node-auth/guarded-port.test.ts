@@ -1,4 +1,4 @@
-/** What a program without a key can learn from the node port, and how much it can make a node hold. */
+/** What a program without a key can learn from the node port, and how many resources it can tie up. */
 import net from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';

@@ -80,7 +80,7 @@ export function stopPeer(peer: TestPeer): Promise<void> {
 export class SlowRelay {
   address = '';
   passedBytes = 0;
-  /** Bytes per millisecond, from the side that dials. */
+  /** The rate from the dialing side, in bytes per millisecond. */
   rate = Infinity;
   stalled = false;
   private readonly sockets = new Set<Socket>();

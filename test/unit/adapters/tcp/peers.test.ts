@@ -1,6 +1,6 @@
 /**
- * What TCP adds to the peer network's conformance suite: bytes from strangers, slow links, broken connections, and the
- * number of writes. Real sockets on loopback; the tests wait for events.
+ * TCP-specific tests beyond the peer network's conformance suite: bytes from unknown peers, slow links, broken
+ * connections, and the number of writes. They use real loopback sockets.
  */
 import dns from 'node:dns';
 import { connect } from 'node:net';
@@ -28,7 +28,7 @@ async function peer(id: number, options: TestPeerOptions = {}): Promise<TestPeer
   return started;
 }
 
-/** Two peers that know each other; the first reaches the second through a relay. */
+/** Two peers that have each other's address. The first reaches the second through a relay. */
 async function relayedPair(speed = 1): Promise<{ a: TestPeer; b: TestPeer; relay: SlowRelay }> {
   const [a, b] = [await peer(1, { speed }), await peer(2, { speed })];
   const relay = await SlowRelay.start(b.address);

@@ -16,7 +16,7 @@ import { silentLogger } from '../../../support/silent-logger.js';
 let authority: TestAuthority;
 beforeAll(async () => void (authority = await daysAgo(200, () => TestAuthority.create())));
 
-/** Resolves with the port. `files`: null for a server without TLS. */
+/** Resolves with the port. `files` is null for a server without TLS. */
 function serve(
   files: CertificateFiles | null,
   clientAuth: 'none' | 'require' = 'none',

@@ -28,7 +28,7 @@ afterEach(() => new Promise<void>((resolve) => close(resolve)));
 let warnings: unknown[] = [];
 const logger: Logger = { ...silentLogger, warn: (_, fields) => void warnings.push(fields?.['why']) };
 
-/** A listener that answers `served` to what it gets. Resolves with its address. */
+/** Starts a listener that replies `served` to every request. Resolves with its address. */
 function listen(options: Partial<TlsAcceptorOptions>): Promise<string> {
   warnings = [];
   const acceptor = new TlsAcceptor({
@@ -61,7 +61,7 @@ function listen(options: Partial<TlsAcceptorOptions>): Promise<string> {
   );
 }
 
-/** What comes back for a request; '' if the connection is closed without an answer. */
+/** Resolves with the reply to a request, or '' if the connection closes without a reply. */
 function answerOn(socket: Socket): Promise<string> {
   return new Promise((resolve) => {
     socket.on('error', () => undefined);

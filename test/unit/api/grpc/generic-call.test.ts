@@ -46,7 +46,10 @@ function replyIn(response: Uint8Array): string {
   return toResp3(decodeReply(reader.view()));
 }
 
-/** The reply in RESP3. A failure is an error with its message, after its reason if `withReason`. */
+/**
+ * Returns the reply in RESP3. A failure becomes an error with its message, prefixed by its reason if `withReason` is
+ * set.
+ */
 function call(
   harness: GrpcHarness,
   line: string | readonly string[],
@@ -120,7 +123,7 @@ describe('every command with keys', () => {
   };
   /** Raw bytes, and the commands other than SELECT that change the state of a connection, are left out. */
   const SKIPPED = /^(>>|> (multi|hello|.?subscribe|client|reset|quit|monitor|auth)\b)/i;
-  /** For commands without a recording. */
+  /** Examples for commands that have no recording. */
   const UNRECORDED = ['SET k v', 'DIGEST k', 'DELEX k IFEQ w', 'MOVE k 1', 'DELIFEQ k v'];
   const scripts = [
     ...loadRecordings().map(({ exchanges }) =>

@@ -136,7 +136,7 @@ export class GrpcHarness {
   readonly server: CacheServer;
   readonly auditFiles = new MemoryAuditFiles();
   readonly access: AccessControl;
-  /** For the user `default`. */
+  /** The handler for the user `default`. */
   readonly handler: CacheHandler;
   readonly log: unknown[] = [];
   /** Whether every operation counts as slow, and the operations that were logged as slow. */

@@ -11,7 +11,7 @@ import {
 } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8, type ReadResult } from './grpc-harness.js';
 
-/** In shard 4 of the harness, and in shard 1 once it is placed. */
+/** This key is in the harness's shard 4, and moves to shard 1 once it is placed. */
 const KEY = utf8('a');
 const PLACED = NO_PLACEMENTS.with({ prefix: 'a', slot: 0, isQueue: false });
 
@@ -30,7 +30,7 @@ function run(
   return readResponses(stream.writes).results[0] as ReadResult;
 }
 
-/** The new number, or the error. */
+/** Returns the new number, or the error. */
 function increment(
   harness: GrpcHarness,
   { shard = 4, sequence = 1, isResolve = false, header = sessionOf(harness) } = {},

@@ -351,7 +351,7 @@ describe('single calls', () => {
     expect([harness.server.pendingCount, harness.gauge('requests_pending', 'grpc')]).toEqual([0, 0]);
     harness.settle();
     expect(answers).toBe(0);
-    expect(get(harness, 'k')).toMatchObject({ value: 'v' }); // the gateway's state machine had it already
+    expect(get(harness, 'k')).toMatchObject({ value: 'v' }); // the gateway's state machine had already applied the write
   });
 
   it('are rejected by a closing server', () => {

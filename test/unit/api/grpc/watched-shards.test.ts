@@ -68,7 +68,7 @@ class Cluster {
     this.publish();
   }
 
-  /** Leaves no item, so a hand-over has nothing to copy. */
+  /** The write leaves no item behind, so a hand-over has nothing to copy. */
   write(key: string): void {
     const bytes = encodeUtf8(key);
     for (const { kv } of this.shards.values()) {
@@ -87,7 +87,7 @@ class Cluster {
     return true;
   }
 
-  /** Only between hand-overs. */
+  /** Call this only between hand-overs. */
   retire(): void {
     for (const { id, slots } of this.shards.values()) if (!hasSlots(slots)) this.shards.delete(id);
     this.publish();
@@ -249,7 +249,7 @@ class Watcher {
     this.read(this.due.size === 0 ? undefined : prng.pick([...this.due]));
   }
 
-  /** Only between hand-overs. */
+  /** Call this only between hand-overs. */
   catchUp(): void {
     while (this.mapVersion < this.cluster.maps.length - 1) this.takeNextMap();
     const probe = this.probe();

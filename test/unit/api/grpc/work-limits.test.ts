@@ -5,7 +5,7 @@ import { TURN_WORK_MS } from '../../../../src/api/stream-flow-control.js';
 import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8 } from './grpc-harness.js';
 
-/** Two of these use up a turn. */
+/** Two of these requests use up a turn's allowance. */
 const LARGE = UNARY_REQUESTS.BatchGet.encode({
   keys: Array.from({ length: 10 }, () => utf8('k'.repeat(60_000))),
 });

@@ -250,7 +250,8 @@ describe('limits', () => {
   });
 
   it('E96 a client that does not read is closed even if most of its replies were dropped to be reread', () => {
-    // Less than the soft limit is kept, as it is with the default limits once the kernel has taken four megabytes.
+    // Less than the soft limit is buffered. This also happens with the default limits, once the kernel has accepted 4
+    // MB.
     const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 4 * 1024 * 1024 });
     const [writer, client] = [harness.connect(), harness.connect()];
     harness.ask(writer, multibulk('SET', 'big', 'x'.repeat(1024 * 1024)));

@@ -13,7 +13,7 @@ export class FakeBuses {
   /** Unreachable nodes. */
   readonly cutOff = new Set<NodeId>();
 
-  /** The node's bus, which is the same each time. */
+  /** Returns the node's bus. Repeated calls return the same object. */
   bus(node: NodeId): FakeBus {
     const bus = this.nodes.get(node) ?? new FakeBus(this, node);
     this.nodes.set(node, bus);
@@ -45,7 +45,7 @@ export class FakeBuses {
     this.queue = [];
   }
 
-  /** The links to this node break. */
+  /** Breaks the links to this node. */
   cut(node: NodeId): void {
     const others = this.others(node);
     this.cutOff.add(node);

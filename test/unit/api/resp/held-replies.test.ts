@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { multibulk, RespHarness } from './resp-harness.js';
 
-/** Each is on another shard. */
+/** Each key is in a different shard. */
 const KEYS = ['a', 'b', 'c'];
 const GETS = KEYS.map((key) => multibulk('GET', key)).join('');
 const SETS = KEYS.map((key) => multibulk('SET', key, '1')).join('');

@@ -38,7 +38,7 @@ interface Waiting {
   readonly sink: ResultSink;
   readonly token: number;
   readonly result: Uint8Array;
-  /** How it counts in `sink.unanswered`. */
+  /** Determines how the command counts in `sink.unanswered`. */
   readonly isOrdered: boolean;
 }
 
@@ -50,11 +50,11 @@ export class KvGateway implements CommandGateway {
   /** The flags of each submitted command. */
   readonly flags: number[] = [];
   submitted = 0;
-  /** How many of them came through `submitAtomic`. */
+  /** The number of commands that came through `submitAtomic`. */
   atomicCount = 0;
   readonly deadlines: MonoMs[] = [];
   readonly forgotten = new Set<ResultSink>();
-  /** The next commands for a shard fail like this, without being run. */
+  /** Commands for these shards fail with the given error, without being run. */
   readonly failing = new Map<number, { reason: ErrorReason; message: string }>();
   waiting: Waiting[] = [];
   nowMs = 1_700_000_000_000;

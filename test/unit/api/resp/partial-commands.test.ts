@@ -5,7 +5,7 @@ import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp
 describe('partially received commands', () => {
   const LARGE = 'v'.repeat(INPUT_BYTES_MAX / 2);
 
-  /** All of a SET but its last bytes. */
+  /** Sends a SET except for its last bytes. */
   function halfSent(harness: RespHarness, key: string): FakeStream {
     const client = harness.connect();
     harness.send(client, multibulk('SET', key, LARGE).slice(0, -10));

@@ -1,6 +1,6 @@
 /**
- * Example calls of every command in the registry, for tests that walk it. They come from the recordings in test/data/resp, so a
- * new command gets these tests by being recorded.
+ * Example calls for every command in the registry, for tests that iterate over all commands. The examples come from the
+ * recordings in test/data/resp, so recording a new command adds it to these tests.
  */
 import { DATA_COMMAND_LIST, type Command } from '../../../../src/kv/index.js';
 import { storesResult } from '../../../../src/kv/commands/collections.js';
@@ -11,7 +11,7 @@ import { loadRecordings } from './recordings.js';
 export interface Call {
   readonly command: Command;
   readonly database: number;
-  /** The name and the arguments, a character for each byte. */
+  /** The name and the arguments, with one character per byte. */
   readonly words: readonly string[];
 }
 
@@ -22,7 +22,10 @@ export interface Example extends Call {
   readonly succeeds: boolean;
 }
 
-/** Redis doesn't have these commands, or for SCAN has other cursors. Each script starts with an empty shard, so the first write gets version 1. */
+/**
+ * These commands can't be recorded, because Redis lacks them or, for SCAN, uses different cursors. Each script starts
+ * with an empty shard, so the first write gets version 1.
+ */
 const INTERNAL_SCRIPTS = [
   'set k v, get-with-meta k, get-with-meta absent, key-version k, key-info k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
   'rpush {k}l v, xgroup create {k}s g $ mkstream, readiness {k}l list - {k}l zset - {k}s stream $ {k}s stream 0 {k}s group g',
@@ -47,7 +50,7 @@ function examplesIn(exchanges: readonly { words: readonly string[]; reply: strin
     if (succeeds && words[0]?.toLowerCase() === 'select') database = Number(words[1]);
     const command = commandOf(words);
     if (command === undefined) continue;
-    // Outside its transaction it might wait forever.
+    // Outside its transaction, a blocking command might wait forever.
     if (command.flags.includes('blocking') && reply === '+QUEUED\r\n') continue;
     const setup = examples.filter((earlier) => earlier.succeeds && earlier.command.isWrite);
     examples.push({ command, database, words, setup, succeeds });
@@ -77,7 +80,10 @@ export const GARBAGE: readonly string[] = [
   '-9223372036854775808',
 ];
 
-/** Whether the command needs memory to take from a queue. A full one must be drainable, so it has an overdraft instead of a growth. */
+/**
+ * Whether the command needs memory to consume from a queue. A full queue must remain drainable, so such a command may
+ * overdraw the budget instead of declaring its growth.
+ */
 export function isDraining({ name }: Command): boolean {
   return /^(b?lmove|b?rpoplpush|smove|xreadgroup|xclaim|xautoclaim)$/.test(name);
 }

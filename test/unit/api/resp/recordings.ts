@@ -6,7 +6,7 @@ export interface Exchange {
   /** The line from the file, for failure messages. */
   readonly line: string;
   readonly request: string;
-  /** The request's arguments, a character for each byte; none if it is given as raw bytes. */
+  /** The request's arguments, with one character per byte. Empty if the request is given as raw bytes. */
   readonly words: readonly string[];
   readonly reply: string;
   /** Whether the connection closed after the reply. */

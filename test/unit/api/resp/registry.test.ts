@@ -53,7 +53,7 @@ const OTHER_KEY = keyInLastSlot();
 const PARTIAL = { lastSlot: SLOT_COUNT - 2 };
 const CALL = 'return redis.call(unpack(ARGV))';
 const CALL_AND_FAIL = "redis.pcall(unpack(ARGV)) error('undo')";
-/** More than a script may exceed the budget by. */
+/** Larger than the amount by which a script may exceed the memory budget. */
 const FILLER = cmd.inDatabase(15, cmd.set('filler', new Uint8Array(1024 * 1024 + 1)));
 
 function keyInLastSlot(): string {
@@ -67,7 +67,7 @@ const withWord = (call: Example, at: number, word: string): Example => ({
   words: call.words.with(at, word),
 });
 
-// Shards.
+// Helpers for shards.
 
 const shards: KvDriver[] = [];
 
@@ -99,7 +99,7 @@ function isForScripts({ definition, flags, isWrite, keys }: Command): boolean {
   return definition?.isInternal !== true && !flags.includes('noscript') && !(isWrite && keys.length === 0);
 }
 
-/** Sets a budget that leaves no room for another byte. */
+/** Sets a memory budget that is already used up. */
 function fill(shard: KvDriver): KvDriver {
   shard.run(
     encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: Math.max(1, shard.kv.charge), itemsMax: 0 })),
@@ -124,14 +124,14 @@ function propose(shard: KvDriver, request: Uint8Array): Shown {
   return batch === undefined ? refusal : (shard.applyEntry(batch.data)[0] as Shown);
 }
 
-// Keys.
+// Helpers for keys.
 
 function argumentsOfCall(call: Call): EncodedArguments {
   const request = requestOf(call);
   return new EncodedArguments().read(request, COMMAND_HEADER_BYTES + 2, request.length);
 }
 
-/** The arguments that the definition calls keys. */
+/** The arguments that the command's definition declares as keys. */
 function declaredKeys(call: Call): number[] {
   const args = argumentsOfCall(call);
   return call.command.keys.flatMap((spec) =>
@@ -154,7 +154,7 @@ function keysLookedUp(example: Example): number[] {
   return found;
 }
 
-// Clients.
+// Helpers for clients.
 
 /** A server with one shard, which has the example's earlier writes, and a client in the example's database. */
 class Client {
@@ -171,7 +171,9 @@ class Client {
     return this.harness.gateway.stateHash(1);
   }
 
-  /** Grows with every write. The hash also changes when the shard stores a script. */
+  /**
+   * Increases with every write. The state hash is unsuitable, because it also changes when the shard stores a script.
+   */
   get lastVersion(): number {
     return this.harness.gateway.lastVersion(1);
   }

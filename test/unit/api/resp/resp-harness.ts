@@ -168,7 +168,7 @@ export class FakeStream implements ByteStream {
     handler?.onClose();
   }
 
-  /** Everything written so far, a character for each byte. */
+  /** Everything written so far, with one character per byte. */
   get text(): string {
     return Buffer.concat(this.writes).toString('latin1');
   }
@@ -284,7 +284,7 @@ export class RespHarness {
   readonly directory: FakeDirectory;
   /** Whether this node leads the gateway's shards. */
   leads = true;
-  /** The setting. */
+  /** The setting for keyspace notifications. */
   keyspaceEvents = '';
   scriptsEnabled = true;
   readonly changes: KeyChanges;
@@ -381,7 +381,7 @@ export class RespHarness {
     stream.handler?.onData(new Uint8Array(Buffer.from(bytes, 'latin1')));
   }
 
-  /** Sends, settles, and returns what came back since. */
+  /** Sends the bytes, runs the server until it is idle, and returns the new output. */
   ask(stream: FakeStream, bytes: string, pick?: (count: number) => number): string {
     const before = stream.text.length;
     this.send(stream, bytes);
@@ -409,7 +409,7 @@ export class RespHarness {
     }
   }
 
-  /** A counter's value; 0 when it was never bumped. */
+  /** A counter's value, or 0 if it was never incremented. */
   counter(name: string, labels: Record<string, string> = {}): number {
     const family = this.metrics.list().find((f) => f.name === name);
     const cell = family?.cells.find((c) => JSON.stringify(c.labels) === JSON.stringify(labels))?.cell;

@@ -7,7 +7,7 @@ import { PROBE_MS } from '../../../../src/api/resp/connection.js';
 import type { RespLimits } from '../../../../src/api/resp/server.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
-/** The lists `a` and `b`, in two shards, have this element. */
+/** The lists `a` and `b` are in different shards, and both contain `element`. */
 function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) {
   const harness = new RespHarness(limits);
   harness.send(harness.connect(), multibulk('RPUSH', 'a', element) + multibulk('RPUSH', 'b', element));

@@ -1,6 +1,6 @@
 /**
- * The files of backups: the golden sample is readable, and no flipped bit goes unnoticed. The sample is an encrypted and a plain
- * archive of one shard with one later cut, with all their files.
+ * Backup files: the golden sample is readable, and every flipped bit is detected. The sample has an encrypted and an
+ * unencrypted archive, each with one shard, one later cut, and all their files.
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -76,7 +76,7 @@ it.each(['plain', 'encrypted'] as const)(
     const unnoticed: string[] = [];
     for (const [name, bytes] of [...store.files]) {
       for (let at = 0; at < bytes.length; at++) {
-        // All bits of the plain sample; one of each byte of the other.
+        // Flip every bit of the unencrypted sample, and one bit per byte of the encrypted sample.
         for (let bit = key === null ? 0 : at % 8, left = key === null ? 8 : 1; left > 0; bit++, left--) {
           store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ (1 << bit)));
           const code = await contentOf(store, key).then(String, (error: { code?: string }) => error.code);

@@ -1,4 +1,6 @@
-/** `quorate cert`: files that work together, keys that only their owner reads, and nothing overwritten by accident. */
+/**
+ * `quorate cert` creates matching files, makes keys readable only by their owner, and overwrites nothing by accident.
+ */
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';

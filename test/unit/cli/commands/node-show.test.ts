@@ -11,7 +11,7 @@ interface Answer {
   readonly response?: unknown;
 }
 
-/** One answer for all addresses, or one for each. */
+/** `answer` is either one response for all addresses, or a response per address. */
 function run(words: string[], answer: Answer | Readonly<Record<string, Answer>>): Promise<RanCommand> {
   const control: ControlClient = {
     call(address, method, _request, _deadlineMs, done) {

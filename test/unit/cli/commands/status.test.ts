@@ -55,7 +55,7 @@ describe('status', () => {
     });
   });
 
-  it('leaves many shards to their own list', async () => {
+  it('omits the shard list when there are many shards', async () => {
     const [meta, shard] = makeCluster().shards;
     const shards = [meta, ...Array.from({ length: 100 }, (_, i) => ({ ...shard, id: i + 1 }))] as never;
     expect((await run(['status'], { shards })).out).toContain(

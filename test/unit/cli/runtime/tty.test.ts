@@ -1,4 +1,4 @@
-/** `ttyOfProcess` on a real terminal, which `script` provides. */
+/** Tests `ttyOfProcess` on a real terminal, provided by script(1). */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { expect, it, type TestContext } from 'vitest';
@@ -13,7 +13,7 @@ interface Ended {
   readonly seen: string;
 }
 
-/** Runs lines that use `tty` at a terminal, and types each answer once its question is seen. */
+/** Runs code that uses `tty` on a terminal, and types each answer when its prompt appears. */
 function atTerminal(
   lines: string,
   environment: Readonly<Record<string, string>> = {},

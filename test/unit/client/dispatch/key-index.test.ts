@@ -89,7 +89,7 @@ describe('an answered operation', () => {
         }
         const slot = prng.pick([...left]);
         if (round % 2 === 1 && prng.chance(0.3)) {
-          // It leaves without a lookup, so its key may never be hashed.
+          // The operation is removed without a lookup, so its key may never be hashed.
           index.remove(slot);
           left.delete(slot);
           continue;

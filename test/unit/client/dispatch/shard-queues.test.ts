@@ -29,7 +29,7 @@ function operation(kind: Kind, key: string, fields: Partial<ClientOperation> = {
 
 const DEADLINE = 1_000;
 
-/** Streams are strings. Each operation is known by its name, KIND KEY. */
+/** Streams are represented by strings. Each operation is identified by its name, `KIND KEY`. */
 class Client {
   readonly queues: ShardQueues<string>;
   private readonly names = new Map<number, string>();
@@ -70,7 +70,7 @@ class Client {
     return sent;
   }
 
-  /** The client gets a map in which the slots from this one on belong to shard 2, and the others to shard 1. */
+  /** The client gets a map in which `slot` and all higher slots belong to shard 2, and the rest to shard 1. */
   splitAt(slot: number): void {
     this.splitSlot = slot;
     this.queues.onSlotsMoved();
@@ -341,7 +341,7 @@ it.each([
   client.splitAt(8192);
   const first = client.call('set', 'a');
   expect(client.send('one')).toEqual(['set a']);
-  // A merge: the key a joins the key b.
+  // A merge moves key a into the shard of key b.
   client.splitAt(16_384);
   const second = client.call('set', 'a');
   client.call('transaction', 'b', { otherKeys: [encodeUtf8('c')] });
@@ -354,7 +354,7 @@ it.each([
   expect(client.send('one')).toEqual([`${kind} b`]);
 });
 
-it('a barrier holds back later operations, and its own wait for the answers to earlier ones in any queue', () => {
+it('a barrier holds back later operations, and waits for the replies to earlier ones in all queues', () => {
   const client = new Client();
   client.splitAt(8192);
   const earlier = client.call('set', 'a');

@@ -156,7 +156,7 @@ describe('the handshake', () => {
     const text =
       /node 2 supports cluster version 1 to 3, but node 1 is at version 4; start node 2 with a build/;
     newer.raise(4);
-    newer.raise(3); // it never goes back
+    newer.raise(3); // the version never decreases
     const refused = newer.checkHello(older().hello('raft', 1));
     expect(refused).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     const told = older().checkWelcome(1, newer.welcome(refused));
@@ -166,7 +166,7 @@ describe('the handshake', () => {
     expect(judged).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     const welcome = older().welcome({ kind: 'accepted', isNewStart: true });
     expect(newer.checkWelcome(2, welcome)).toMatchObject({ text: expect.stringMatching(text) });
-    // A build from before must not take part where less is in force than it can do.
+    // A newer build must not join while the cluster version is below its minimum.
     const first = new HandshakeGuard(two, { min: 1, max: 2 }, 1);
     const accepted = first.welcome({ kind: 'accepted', isNewStart: true });
     expect(new HandshakeGuard(one, { min: 2, max: 4 }).checkWelcome(2, accepted)).toMatchObject({

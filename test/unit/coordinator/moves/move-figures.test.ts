@@ -11,7 +11,7 @@ const POLL_MS = 50;
 /** A lag that is low enough for a move to finish. */
 const LAG = 40;
 
-/** The answer of a group that has the new learner already. */
+/** The response from a group that already has the new learner. */
 function withLearner(faked: FakedCoordinatorWorld, group: GroupId, node: NodeId): OrderResponse {
   const shard = faked.state.shards.find(({ id }) => id === group);
   if (shard === undefined) throw new Error(`no shard ${group}`);

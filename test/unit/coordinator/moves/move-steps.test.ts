@@ -40,7 +40,7 @@ function seen(members: readonly Member[], change: Partial<OrderResponse> = {}): 
   };
 }
 
-/** Replica 4. */
+/** The catch-up progress of replica 4. */
 function catchingUp(change: Partial<CatchUp>): CatchUp {
   const none = { entriesBehind: 0, sentBytes: 0, totalBytes: 0, refusal: '' };
   return { replica: 4, isReplicating: true, ...none, ...change };
@@ -128,7 +128,7 @@ describe('a move', () => {
     expect(nextStep(move('switching'), facts(seen(withLearner, { isJoint: true })))).toMatchObject({
       action: 'observe',
     });
-    // The only voter can't transfer its leadership: the change itself moves it.
+    // The only voter can't transfer its leadership. The membership change moves the leadership instead.
     const single = seen(
       [
         [1, 1],

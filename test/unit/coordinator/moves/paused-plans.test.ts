@@ -1,4 +1,4 @@
-/** A move whose leader can't be transferred in time: each attempt may stop the writes of its shard for a moment. */
+/** A move whose leadership transfer times out. Each attempt may briefly pause the shard's writes. */
 import { beforeEach, expect, it } from 'vitest';
 import { must, type Counter } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/coordinator/index.js';

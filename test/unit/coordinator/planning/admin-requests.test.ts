@@ -7,7 +7,7 @@ import { makeState } from '../../../support/loop/meta.js';
 
 const FACTS = { isAlive: () => true, isGivenUp: () => false, isAvoided: () => false };
 
-/** One shard on nodes 1 to 3 of four. The labels are given by node. */
+/** Creates four nodes with the given labels, and one shard on nodes 1 to 3. */
 function labelled(...labels: string[][]): MetaState {
   const state = makeState(3, 1, 3);
   const [first] = state.nodes;

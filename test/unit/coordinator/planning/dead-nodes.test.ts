@@ -1,4 +1,7 @@
-/** Which nodes count as dead. A node doesn't if only the coordinator can't reach it, or before the time limit. */
+/**
+ * Which nodes count as dead. A node isn't dead if only the coordinator can't reach it, or if the time limit hasn't
+ * passed.
+ */
 import { expect, test } from 'vitest';
 
 import { DeadNodes, flappingNodes } from '../../../../src/coordinator/planning/absent-nodes.js';

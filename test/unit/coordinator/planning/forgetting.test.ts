@@ -7,7 +7,7 @@ import { quietLogger } from '../../../support/loop/world.js';
 
 const MINUTE_MS = 60_000;
 
-/** Three nodes with replicas, and others without any, each at the addresses of the numbered instance. */
+/** Creates three nodes with replicas, plus one node without replicas at each given instance's addresses. */
 function withJoined(...instances: number[]): MetaState {
   return instances.reduce((state, at, i) => {
     const instance = { ...makeInstance(at), instanceId: `joined-${i}` };

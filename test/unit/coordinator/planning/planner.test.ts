@@ -14,7 +14,7 @@ interface Cluster {
   readonly zones?: string;
 }
 
-/** Nodes that get a replica of the meta group and nodes that lose theirs, as in `+2 +3 -1`; empty when nothing changes. */
+/** The nodes that gain or lose a meta group replica, as in `+2 +3 -1`. Empty if nothing changes. */
 function wanted({ nodes, voters, copies = [], down = [], zones = '' }: Cluster): string {
   const state = makeState(nodes.length, 1, 1);
   const seatOf = (isLearner: boolean) => (node: number) => ({ node, replica: node, isLearner });

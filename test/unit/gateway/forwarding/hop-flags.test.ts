@@ -1,4 +1,4 @@
-/** What the leader's node learns of a forwarded command. */
+/** Which flags of a forwarded command reach the leader's node. */
 import { expect, test } from 'vitest';
 import { Consistency } from '../../../../src/base/index.js';
 import { CommandFlag, readFlags } from '../../../../src/group/index.js';

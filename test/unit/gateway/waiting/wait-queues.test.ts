@@ -10,7 +10,7 @@ import { FakeBuses } from '../../api/resp/fake-bus.js';
 import { KvGateway } from '../../api/resp/kv-gateway.js';
 import { RespHarness } from '../../api/resp/resp-harness.js';
 
-/** The harness is node 3, which leads the only shard. The tickets are those of node 2. */
+/** The harness is node 3, which leads the only shard. The tickets belong to node 2. */
 function setUp() {
   const buses = new FakeBuses();
   const bus = buses.bus(2);

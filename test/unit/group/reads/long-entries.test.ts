@@ -1,4 +1,4 @@
-/** Reads and entries that pause take turns. */
+/** Reads alternate with long entries that pause while they are applied. */
 import { expect, test } from 'vitest';
 import { createKv } from '../../../../src/kv/index.js';
 import { delCommand, getCommand, RecordingSink } from '../../../support/loop/commands.js';

@@ -1,4 +1,4 @@
-/** Forwarded reads whose witness replaces the round (docs/decisions/0101-fewer-rounds.md). */
+/** Forwarded reads for which a witness replaces the ReadIndex round (docs/decisions/0101-fewer-rounds.md). */
 import { expect, test } from 'vitest';
 import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
@@ -52,7 +52,7 @@ test('a witnessed read stays behind an earlier read of its sink that waits for a
   expect(sink.take()).toEqual(['1: nil', '2: nil']);
 });
 
-test('a stopped replica is no witness', () => {
+test('a stopped replica cannot be a witness', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   t.step('heartbeat', { from: 3, term: 2 });
   expect(t.replica.witnessTerm).toBe(2);

@@ -80,7 +80,7 @@ class Shard {
     this.sink.take();
   }
 
-  /** For each entry from the n-th on: the names of its calls, and the ops of its other requests. */
+  /** For each entry starting at `from`, the names of its calls and the ops of its other requests. */
   ops(from = 0): (string | number)[][] {
     return this.t
       .entries()

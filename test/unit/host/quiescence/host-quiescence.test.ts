@@ -59,7 +59,7 @@ test('E85 quiesced groups send no messages of their own, and their number adds n
     hosts.world.run(10_000);
     const raft = hosts.peers.frames.filter((frame) => frame.channel === 'raft');
     expect(raft.flatMap((frame) => messagesOf(frame.bytes))).toEqual([]);
-    // Six directions, a heartbeat every two ticks.
+    // Three nodes have six directed links, each with a heartbeat every two ticks.
     expect(raft.length).toBe((6 * 10_000) / (2 * TICK_MS));
     expect(groupsOf(groups).map((group) => hosts.node(1).replica(group).raft.term)).toEqual(terms);
     for (const node of hosts.nodes) {

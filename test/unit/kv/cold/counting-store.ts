@@ -1,4 +1,4 @@
-/** A cold store in memory that counts its records and their reads. */
+/** An in-memory cold store that counts its records and reads. */
 import { MEMORY_COLD_STORE } from '../../../../src/kv/cold/memory-cold-store.js';
 import type { ColdSpace, ColdStore } from '../../../../src/ports/index.js';
 

@@ -15,7 +15,7 @@ const MIB = 1024 * 1024;
 const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
   Array.from({ length: count }, () => commands).flat();
-/** Each is charged a hundredth of a budget, and takes no time. */
+/** Each search is charged a hundredth of a budget, but finishes instantly. */
 const searches = (count: number): Uint8Array[] => times(count, call('bitpos', 'long', 0));
 const EXHAUST_DEBT = times(4, cmd.transaction(searches(100)));
 
@@ -97,7 +97,7 @@ test('scans hash a long key only once', () => {
 });
 
 describe('commands of a script', () => {
-  /** A payload of DUMP with two bytes of LZF, which claims to expand to `length` bytes. */
+  /** A DUMP payload with two bytes of LZF data that claim to expand to `length` bytes. */
   function payloadOf(length: number): Uint8Array {
     const payload = Buffer.from([0, 0xc3, 2, 0x80, 0, 0, 0, 0, 0, 97, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     payload.writeUInt32BE(length, 4);

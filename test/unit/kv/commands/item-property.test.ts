@@ -43,7 +43,7 @@ test('the lfu policy tracks access frequency, and querying it does not count as 
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
   d.kv.setEviction('lfu', 1);
   expect(d.read(frequency)).toBe(0n);
-  d.kv.evictor?.choose(1, 1, []); // from here on uses are counted
+  d.kv.evictor?.choose(1, 1, []); // accesses are counted from here on
   for (let i = 0; i < 5; i++) d.read(cmd.get('k'));
   expect([d.read(frequency), d.read(frequency)]).toEqual([5n, 5n]);
 });

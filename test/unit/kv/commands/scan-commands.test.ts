@@ -95,7 +95,7 @@ describe('a page of keys', () => {
     const d = new KvDriver();
     for (let i = 0; i < 100; i++) d.run(cmd.set(`${i}`.padEnd(60_000, 'x'), ''));
     const first = page(d, 0, 100);
-    expect(first.keys).toHaveLength(18); // the first number whose bytes are over 1 MiB
+    expect(first.keys).toHaveLength(18); // the smallest count whose keys exceed 1 MiB
     expect(first.nextHash).toBeLessThan(END);
     expect(page(d, first.nextHash, 100).keys[0]).not.toBe(first.keys[17]);
   });
@@ -123,7 +123,7 @@ describe('a page of keys', () => {
       expect(d.read(command)).toBe('-ERR syntax error');
   });
 
-  test('E91: expired keys are not listed, and a key that is expired by the clock alone asks for a later applied time', () => {
+  test('E91: expired keys are not listed, and a key that has expired only by the clock needs a later applied time', () => {
     const d = filled(10, 100);
     d.run(cmd.set('lives', 'v'));
     expect(page(d, 0, 20).keys).toHaveLength(11);

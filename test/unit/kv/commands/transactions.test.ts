@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { growth, growthOf, ITEM_CHARGE_BYTES, KvError, Tag } from '../../../../src/kv/index.js';
 import { cmd, encodeEntry, KvDriver } from '../kv-driver.js';
 
-/** The version of a key now; 0 when it is absent. */
+/** A key's current version, or 0 if the key is absent. */
 function versionOf(driver: KvDriver, key: string): number {
   return Number((driver.run(cmd.versioned(cmd.get(key))) as [unknown, bigint])[1]);
 }
@@ -57,7 +57,7 @@ describe('transaction', () => {
   });
 
   it('is rejected as a whole when one key belongs to another shard', () => {
-    // The slot of `foo` is 12182, that of `bar` 5061.
+    // `foo` is in slot 12182, and `bar` is in slot 5061.
     const driver = new KvDriver({ firstSlot: 12000, lastSlot: 16383 });
     const others = [cmd.get('bar'), cmd.many('exists', ['foo', 'bar']), cmd.mset([['bar', '1']])];
     for (const other of [...others, cmd.incrby('bar', 1n), cmd.expire('bar', { px: 1 })]) {

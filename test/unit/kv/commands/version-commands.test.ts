@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { describeCommand } from '../../../support/loop/commands.js';
 import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 
-/** The version that the driver's key has now. */
+/** The key's current version. */
 function versionOf(d: KvDriver, key: string): number {
   const meta = d.read(cmd.getMeta(key));
   return Array.isArray(meta) ? Number(meta[1]) : 0;

@@ -7,7 +7,7 @@ import { call, cmd, encodeEntry, KvDriver, type Shown } from '../kv-driver.js';
 const WALL_MS = 1_700_000_000_000;
 const AHEAD_MS = 86_400_000;
 const AT_MS = WALL_MS + 5000;
-/** DUMP of the number 12. */
+/** The DUMP payload for the number 12. */
 const PAYLOAD = Buffer.from('00c00c0a003c2af8515c04bcd5', 'hex');
 
 function shard(): KvDriver {

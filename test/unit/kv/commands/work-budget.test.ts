@@ -1,4 +1,7 @@
-/** One budget covers a request and all the commands that it runs. A debt limits the combined work of requests. */
+/**
+ * One budget covers a request and all the commands that it runs. Work debt limits the combined work of several
+ * requests.
+ */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
 import { createKv } from '../../../../src/kv/index.js';

@@ -1,4 +1,7 @@
-/** Which items the evictor chooses: limits of a call, what stays under which load, and what other replicas learn. */
+/**
+ * Which items the evictor chooses: the limits per call, which items survive each workload, and what other replicas
+ * learn.
+ */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { chargeOf } from '../../../../src/kv/eviction/budget.js';

@@ -1,4 +1,4 @@
-/** Which events the state machine adds to its change feed, and what readers at which positions get. */
+/** Which events the state machine adds to its change feed, and what readers get at each position. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import {

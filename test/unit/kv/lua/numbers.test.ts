@@ -1,4 +1,4 @@
-/** Conversions between numbers and text. The expected values are those of glibc. */
+/** Conversions between numbers and text. The expected values come from glibc. */
 import { describe, expect, it } from 'vitest';
 import { formatFloat, numberToString, stringToNumber } from '../../../../src/kv/scripts/lua/numbers.js';
 import { WorkBudget } from '../../../../src/kv/work-budget.js';

@@ -25,7 +25,7 @@ export interface LuaOptions {
 }
 
 export interface LuaOutcome {
-  /** In RESP3. Empty if the budget was exceeded. */
+  /** The reply in RESP3. Empty if the budget was exceeded. */
   readonly reply: string;
   readonly isOk: boolean;
   readonly exceeded: 'steps' | 'memory' | null;
@@ -112,8 +112,9 @@ export function runLua(source: string | CompiledScript, options: LuaOptions = {}
 }
 
 /**
- * All results of a script, converted by `tostring` and separated by ", ". If it fails, "error: " and the message without
- * the prefix `user_script:1: `. If it exceeds its budget, "exceeded: steps" or "exceeded: memory".
+ * Returns all of a script's results, converted by `tostring` and separated by ", ". If the script fails, returns
+ * "error: " and the message without the prefix `user_script:1: `. If it exceeds its budget, returns "exceeded: steps"
+ * or "exceeded: memory".
  */
 export function evalLua(source: string, options: LuaOptions = {}): string {
   const { reply, isOk, exceeded } = runLua(

@@ -51,7 +51,7 @@ test('long and short replies stay intact while they are added out of order, rele
   }
 });
 
-/** Session 77 holds so many MiB of replies, and the key `k` has a value. */
+/** A shard in which session 77 holds this many MiB of replies, and the key `k` has a value. */
 function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
   const d = new RuleDriver({}, { valueBytesMax: mebibytes * MIB });
   d.run(call('setrange', 'big', mebibytes * MIB - 1, 'x'));
@@ -64,7 +64,7 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
   const d = filled();
   for (const command of [cmd.getDel('k'), cmd.transaction([cmd.getDel('k')]), evalCommand('return 1', ['k'])])
     expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
-  // Other writes run. Only a long reply is not kept.
+  // Other writes still run, but a long reply isn't stored.
   const replace = ofNode(cmd.set('k', TEXT, { flags: 'get' }), 3);
   expect([d.run(replace), d.run(replace)]).toEqual([`$${TEXT}`, '-replyNotKept']);
   const add = ofNode(cmd.incrByFloat('n', '1e40'), 4);

@@ -5,7 +5,7 @@ import { cmd, encodeEntry, type KvDriver } from '../kv-driver.js';
 
 export const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
-/** The session is 77, unless `fields` names another. */
+/** Wraps a command in session 77, unless `fields` specifies another session. */
 export function ofNode(
   command: Uint8Array,
   sequence: number,

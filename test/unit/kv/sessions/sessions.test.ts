@@ -92,7 +92,7 @@ describe('sequences', () => {
     expect(d.run(incr(SESSION_WINDOW + 1, 2))).toBe(BigInt(SESSION_WINDOW + 1));
   });
 
-  it('below the lowest unanswered one are no longer applied, not even for the first time', () => {
+  it('below the lowest unanswered one are rejected, even on their first attempt', () => {
     const d = new KvDriver();
     d.run(incr(1));
     d.run(incr(5, 4));

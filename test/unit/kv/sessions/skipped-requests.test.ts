@@ -1,4 +1,4 @@
-/** A request that an operator skipped has no effect, and neither has a retry of it. */
+/** A request that an operator skipped has no effect, even when it is retried. */
 import { expect, it } from 'vitest';
 import { cmd, KvDriver } from '../kv-driver.js';
 

@@ -190,7 +190,7 @@ test('reading an empty database takes no memory', () => {
 });
 
 test('an emptied database frees its memory while the shard is idle, and can be used again', () => {
-  // Database 0 stays empty. What an item there would take depends on who used its shared memory before.
+  // Database 0 stays empty, because an item's memory use there depends on who used the shared memory before.
   const d = new KvDriver();
   while (d.kv.maintain(100));
   const before = d.kv.memoryBytes;

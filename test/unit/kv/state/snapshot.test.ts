@@ -8,7 +8,7 @@ import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/sna
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom, restOf } from '../kv-driver.js';
 
-/** Bytes of the index and of the pages of due items. */
+/** The bytes used by the index and by the pages of due items. */
 function besidesItems(table: CompactTable): number {
   return table.memoryBytes - table['store'].memoryBytes;
 }
@@ -239,5 +239,5 @@ test('memory that was pinned by views of a closed state machine is returned to t
     SegmentArenas.prototype.free = free;
   }
   expect(segments).toBeGreaterThan(10);
-  expect(given).toBeGreaterThanOrEqual(segments - 4); // two or three are the index's
+  expect(given).toBeGreaterThanOrEqual(segments - 4); // two or three segments belong to the index
 });

@@ -45,7 +45,7 @@ test('a state that is discarded in between gets no hash for that entry', () => {
 
 test('commands treat a borrowed value like a copied one, and modify no entry', () => {
   const prng = new Prng(28);
-  // The second machine gets each command as an entry of its own, and has copied everything before the next.
+  // The second machine gets each command in its own entry, and finishes copying before the next command.
   const [together, alone] = [new KvDriver(LIMITS), new KvDriver(LIMITS)];
   const key = (): string => `k${prng.below(3)}`;
   const large = (): Uint8Array => Buffer.alloc(256 * KIB + prng.below(300 * KIB), `${prng.below(1e6)};`);

@@ -24,7 +24,7 @@ test('every length and every single-byte change gives a different digest, in bot
   }
 });
 
-/** The definition, without the optimizations. */
+/** A straightforward implementation of the digest, without optimizations. */
 function plainDigestOf(bytes: Uint8Array): string {
   const view = new DataView(bytes.buffer, bytes.byteOffset);
   const digest = new Digest();

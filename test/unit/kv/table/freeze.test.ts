@@ -21,7 +21,7 @@ function remove(state: ShardState, key: string): void {
   if (state.find(bytes, 0, bytes.length, 0)) state.removeFound(EventKind.deleted);
 }
 
-/** Up to `count` further items, as text: key, value, version and expiry. */
+/** Appends up to `count` more items to `into`, each as text with its key, value, version and expiry. */
 function take(frozen: FrozenItems, count: number, into: string[]): boolean {
   const item = new Item();
   for (let left = count; left > 0; left--) {

@@ -5,7 +5,7 @@ import { Item } from '../../../../src/kv/table/item.js';
 import { SegmentArenas } from '../../../../src/kv/table/arenas.js';
 import { LARGE_FROM, SegmentStore } from '../../../../src/kv/table/segment-store.js';
 
-/** New items may use three of these. The rest are reserved for compaction. */
+/** New items may use three of these segments. The rest are reserved for compaction. */
 const SEGMENTS_MAX = 67;
 
 test('without a free segment a small item is stored as a large one, until segments are free again', () => {

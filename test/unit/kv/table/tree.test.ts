@@ -34,7 +34,10 @@ function lowerBound(model: readonly Buffer[], record: Buffer): number {
   return low;
 }
 
-/** Many records share more than the 12 bytes that branches compare. A few are blobs, of shared and of their own memory. */
+/**
+ * Many records have a common prefix longer than the 12 bytes that branches compare. A few are blobs, in either shared
+ * or dedicated memory.
+ */
 function randomRecord(random: Prng): Buffer {
   const length = random.chance(0.002)
     ? 20_000

@@ -1,4 +1,7 @@
-/** A request across shards must do exactly what it does in one shard, whatever happens to the shards between its steps. */
+/**
+ * A cross-shard request must behave exactly as it does in a single shard, whatever happens to the shards between its
+ * steps.
+ */
 import { expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
@@ -25,7 +28,7 @@ const SCRIPTS = [
   "redis.call('DEL', KEYS[1]) redis.call('HSET', KEYS[2], 'f', 'v') return redis.call('PTTL', KEYS[2])",
 ];
 
-/** A leader, which pauses often, and a follower that is loaded from a snapshot again and again. */
+/** A leader that pauses often, and a follower that is repeatedly reloaded from a snapshot. */
 class Shard {
   leader: Kv;
   private follower: Kv;
@@ -112,7 +115,7 @@ function drawRequest(prng: Prng): Uint8Array {
 
 const shown = (result: Uint8Array): Shown => showResult(new ByteReader(result));
 
-/** Four shards, and one with all keys. `compare` runs a request in both. */
+/** A cluster with four shards and a cluster with one. `compare` runs a request in both. */
 class Clusters {
   nowMs = 1_000_000;
   readonly shards: Shard[];
@@ -168,7 +171,7 @@ test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)
 const callOf = ([name = '', ...args]: readonly string[]): Uint8Array => call(name, ...args);
 const STREAMS = 'xadd a 1-1 f v; xadd b 1-1 f v; xgroup|create CREATE a g 0; xgroup|create CREATE b g 0';
 
-// The generic call of gRPC and HTTP checks only the number of arguments.
+// The generic call in the gRPC and HTTP APIs checks only the number of arguments.
 test.each([
   [STREAMS, 'xread COUNT 1 BLOCK 1 STREAMS a b 0 0'],
   [STREAMS, 'xreadgroup GROUP g me COUNT 1 NOACK STREAMS a b > 0'],

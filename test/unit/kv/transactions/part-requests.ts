@@ -1,4 +1,4 @@
-/** The requests of transactions across shards, for tests. A transaction is named by its sequence. */
+/** Builds the requests of cross-shard transactions. A transaction is identified by its sequence number. */
 import { appendCommand, ByteWriter } from '../../../../src/base/index.js';
 import {
   beginCommand,

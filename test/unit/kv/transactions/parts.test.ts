@@ -1,4 +1,4 @@
-/** A shard's steps in a transaction across shards. */
+/** A shard's steps in a cross-shard transaction. */
 import { expect, test } from 'vitest';
 
 import { ByteWriter, Prng } from '../../../../src/base/index.js';

@@ -1,4 +1,4 @@
-/** Collections together with the rest of a shard: expiry, versions, undo, checkpoints, memory limits and the cold tier. */
+/** How collections interact with expiry, versions, undo, checkpoints, memory limits and the cold tier. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 

@@ -64,7 +64,8 @@ describe('RESTORE', () => {
       const d = newDriver();
       for (const [name = '', ...words] of SAMPLE_COMMANDS)
         d.do(name.toLowerCase() + (name === 'XGROUP' ? '|create' : ''), words);
-      // Consumers were seen at another time. Counters came with Redis 7.0, and later versions estimate them differently.
+      // The consumers' last-seen times differ. Group counters were added in Redis 7.0, and later versions estimate them
+      // differently.
       const comparable = (text = ''): string => {
         const timeless = text.replace(/(consumer=\w+=\w+)=\d+/g, '$1');
         return server === 'redis-7.0' ? timeless : timeless.replace(/((stream|group=\w+)=\d+-\d+)\S+/g, '$1');

@@ -1,6 +1,6 @@
 /**
- * Replicas that differ in everything local must agree on every result and on the state hash. One of them pauses all the time,
- * has frozen views open, restarts from snapshots, and has its pages moved while it is paused.
+ * Replicas must agree on every result and on the state hash, however much their local state differs. One replica pauses
+ * constantly, has frozen views open, restarts from snapshots, and has its pages moved while it is paused.
  */
 import { expect, test } from 'vitest';
 
@@ -70,11 +70,11 @@ function randomRequest(random: Prng, isNested = false): Uint8Array {
   if (kind < 0.16 && !isNested) return cmd.transaction(range(4, () => randomRequest(random, true)));
   if (kind > 0.995) return command(random.chance(0.5) ? 'flushdb' : 'swapdb 0 1');
   const words = randomWords(random);
-  // Reads draw from a generator that is not replicated.
+  // Reads use a random number generator that isn't replicated.
   return command(words[0] === 'srandmember' ? 'dbsize' : words.join(' '));
 }
 
-/** Frees blocks of the sizes that collections use, which moves others. */
+/** Frees blocks of the sizes that collections use, which causes other blocks to move. */
 function movePages(decoys: Tree[]): void {
   const tree = new Tree(false);
   tree.insert(0, new Uint8Array(410), 0, 410);

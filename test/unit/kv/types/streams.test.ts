@@ -63,7 +63,7 @@ describe('IDs', () => {
     expect(d.run(add)).toBe('$1000000-2');
     d.do('xtrim s maxlen 0');
     expect(d.applyEntry(withWallClock(encodeEntry(1_000_010, [add]), 60_000))).toEqual(['$1000000-3']);
-    // They follow the wall clock, not the shard's time, which stays ahead after all clocks were wrong.
+    // IDs follow the wall clock. The shard's time stays ahead after all clocks have been wrong.
     expect(d.applyEntry(withWallClock(encodeEntry(9_000_000, [add]), 7_000_000))).toEqual(['$2000000-0']);
   });
 
@@ -198,7 +198,7 @@ describe('limits', () => {
   test('the same holds inside a transaction, when the second stream is rejected for memory', () => {
     const d = withStreams(['a', 'b'], 1);
     d.do('rpush filler', [new Uint8Array(DRAIN_OVERDRAFT_BYTES)]);
-    // Each new consumer with this name takes 128 KB, and the overdraft has room for one.
+    // Each new consumer with this name takes 128 KB, and only one fits in the overdraft.
     d.setBudget(d.kv.charge - DRAIN_OVERDRAFT_BYTES + 200_000);
     const read = command('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', 'b', '>', '>']);
     expect(d.run(cmd.transaction([read, command('xlen a')]))).toEqual(['-outOfMemory', 1n]);

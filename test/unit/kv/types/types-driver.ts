@@ -1,4 +1,4 @@
-/** A shard for the tests of collections, with a short way to write commands. */
+/** A shard for collection tests, with a shorthand for commands. */
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeSetBudget, EventName, FEED_START, FeedEvents, type Kv } from '../../../../src/kv/index.js';
 import type { ShardState } from '../../../../src/kv/state/shard-state.js';
@@ -8,7 +8,7 @@ import { callWith } from '../../../support/loop/commands.js';
 import { latin1, type Argument, type Shown } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
 
-/** `command('rpush k', ['a', 'b'])`: the words of `text`, then `more`. */
+/** Encodes a command from the words of `text` followed by `more`, as in `command('rpush k', ['a', 'b'])`. */
 export function command(text: string, more: readonly Argument[] = []): Uint8Array {
   const [name = '', ...words] = text.split(' ');
   return callWith(name === 'xgroup' || name === 'xinfo' ? `${name}|${words[0]}` : name, [...words, ...more]);
@@ -18,7 +18,7 @@ export function range<T>(count: number, make: (i: number) => T): T[] {
   return Array.from({ length: count }, (_, i) => make(i));
 }
 
-/** The blocks that all trees of the process have, after freeing all garbage. */
+/** Frees all garbage, and returns the number of blocks used by all trees in the process. */
 export function liveBlocks(): number {
   while (reclaimPages(1000));
   return blockCounts.live;

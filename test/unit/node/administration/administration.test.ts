@@ -35,7 +35,7 @@ class World {
   private readonly machine = new MetaMachine(() => undefined);
   private readonly administration: Administration;
 
-  /** `leader`: the node that leads the meta group, as node 1 knows it. */
+  /** `leader` is the meta group's leader according to node 1. */
   constructor(state: MetaState, leader = 1) {
     const w = new ByteWriter();
     w.u64(1);
@@ -108,7 +108,7 @@ class World {
     return this.machine.state;
   }
 
-  /** Kind and state of each plan, for example: drain running */
+  /** Each plan's kind and state, such as `drain running`. */
   get plans(): string[] {
     return this.state.plans.map(({ kind, state }) => `${kind} ${state}`);
   }
@@ -117,7 +117,7 @@ class World {
     return this.state.nodes.find(({ id }) => id === node)?.state;
   }
 
-  /** Returns the answer, or the message of the failure. */
+  /** Returns the response, or the error message. */
   ask(request: AdminRequest, dryRun = false): ManageResponse | string {
     const answer = this.manage({ ...request, dryRun, forwarded: false });
     return 'message' in answer ? answer.message : answer;

@@ -32,7 +32,7 @@ class World {
   readonly waiting: (() => void)[] = [];
   readonly orders: Orders;
   readonly replica: { serves: boolean; refusal: ChangeRefusal };
-  /** How the transfer of the group's leadership ends. */
+  /** The outcome of the group's leadership transfer. */
   readonly transfer = { to: 4, hasPaused: false };
   awaitApplied = (done: (problem: string | null) => void): void => done(null);
 
@@ -132,7 +132,7 @@ it('the leader is exchanged only for a learner that applies the log, and only fo
   world.replica.serves = true;
   const exchange = (id: number): unknown => world.ask({ action: 'change', promote: [4], remove: [id] });
   world.awaitApplied = (done) => done('the replica halted at entry 5');
-  expect([exchange(9), exchange(8)]).toEqual(['TARGET_TOO_SLOW', 'REFUSED']); // the Raft core got the second
+  expect([exchange(9), exchange(8)]).toEqual(['TARGET_TOO_SLOW', 'REFUSED']); // the second order reached the Raft core
   world.awaitApplied = (done) => {
     world.ask({ coordinatorTerm: 8 });
     done(null);

@@ -1,4 +1,4 @@
-/** Addresses that lead to no node, or to the wrong one: they are reported at once, and again while they matter. */
+/** Addresses that lead to no node or to the wrong node are reported immediately, and again while the problem lasts. */
 import { expect, test } from 'vitest';
 import type { ControlClient, HelloResponse, Instance, Logger } from '../../../../src/ports/index.js';
 import { AddressProblems, checkAdvertisedAddress } from '../../../../src/node/cluster/addresses.js';
@@ -8,7 +8,7 @@ import { ControlNet, TestServer } from '../../../support/loop/control.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 import { LoopWorld, quietLogger } from '../../../support/loop/world.js';
 
-/** The answers to `hello` by address. Without an answer the call fails. */
+/** The responses to `hello`, by address. Calls to other addresses fail. */
 type Answers = Map<string, Partial<HelloResponse>>;
 
 class Addresses {

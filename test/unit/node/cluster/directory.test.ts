@@ -8,7 +8,7 @@ import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
 import { makeState } from '../../../support/loop/meta.js';
 import { ManualTime } from '../../api/resp/resp-harness.js';
 
-/** What the directory uses of a replica. */
+/** The parts of a replica that the directory uses. */
 interface FakeReplica {
   group: number;
   serves: boolean;

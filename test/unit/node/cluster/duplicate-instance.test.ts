@@ -9,7 +9,7 @@ function startOf(node: number, bootNumber: number, nonce = `${node}-${bootNumber
   return { ...instance, profile: { ...instance.profile, bootNumber, nonce } };
 }
 
-/** The meta group knows start 5 of node 2. `running` answers at its address. */
+/** The meta group has registered start 5 of node 2. `running` is the instance that responds at node 2's address. */
 function refusalOf(start: Instance, running: Instance | null, self = startOf(1, 1)): string | null {
   const state: MetaState = applyMetaCommand(makeState(3), encodeRegister(startOf(2, 5))).state;
   const asked: string[] = [];

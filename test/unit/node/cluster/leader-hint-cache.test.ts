@@ -11,7 +11,7 @@ test('a start uses the stored leaders, and does not pass them on as fresh ones',
   keeper.poll(4999);
   expect(written).toEqual([]);
   keeper.poll(5000);
-  keeper.poll(90_000); // no news
+  keeper.poll(90_000); // nothing has changed
   expect(written).toHaveLength(1);
 
   const hints = new LeaderHints();

@@ -68,7 +68,7 @@ const elsewhere = (node: number, bootNumber: number, port = 9000): AddressRecord
 
 test('E153 addresses of a later start replace those in the meta group’s state, and those of an earlier one don’t', () => {
   const { book, told } = bookOf();
-  book.learn(elsewhere(2, 2)); // nothing is known of the cluster yet
+  book.learn(elsewhere(2, 2)); // the cluster's state isn't known yet
   book.onMap(STATE, 0);
   told.length = 0;
   book.learn(elsewhere(2, 1, 9100));
@@ -102,7 +102,7 @@ test('E154 a node that answered at another node’s address is called there unti
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   told.length = 0;
-  book.onOtherNode({ nodeId: 3, bootNumber: 1 }, '127.0.0.1:7652'); // the start that the state has, at a second address
+  book.onOtherNode({ nodeId: 3, bootNumber: 1 }, '127.0.0.1:7652'); // the registered start, at a second address
   expect(told).toEqual([]);
   book.onOtherNode({ nodeId: 3, bootNumber: 2 }, '127.0.0.1:7652');
   expect([told, book.changedAddresses()]).toEqual([['3 at 127.0.0.1:7652'], []]);

@@ -39,7 +39,7 @@ function world(
   return { view, start, asked, ends, refuse, accept };
 }
 
-test('a start that the meta group has is not registered again', () => {
+test('a start that the meta group has registered is not registered again', () => {
   const { start, asked } = world();
   start.poll();
   expect(asked).toEqual([]);
@@ -49,7 +49,7 @@ test('a new start tries each known address in turn until the meta group has regi
   const { start, asked, refuse, accept } = world({ bootNumber: 2 });
   for (let i = 0; i < 3; i++) {
     start.poll();
-    start.poll(); // waits for the answer first
+    start.poll(); // still waiting for the response
     refuse('UNAVAILABLE');
   }
   expect(asked.map(({ address }) => address)).toEqual(['127.0.0.1:7601', '127.0.0.1:7603', '10.0.0.1:7600']);

@@ -17,7 +17,7 @@ let nowMs: number;
 let asked: number;
 let dead: Set<number>;
 
-/** Two failures, an hour apart, in a cluster of so many nodes. */
+/** Simulates two disk failures, an hour apart, in the given cluster. */
 function failTwice(state: MetaState): void {
   view = new ClusterView(state, () => undefined);
   failures = DiskFailures.from(undefined);
@@ -73,7 +73,7 @@ test('it stays while other nodes are unhealthy, so that a fault on many disks dr
   turn(3, 'draining');
   expect(run(60_000)).toBe(0);
   turn(3, 'up');
-  // A node with a lower id would ask first.
+  // A node with a lower id would request its drain first.
   expect(run(1500)).toBe(0);
   expect(run(1000)).toBe(1);
 });

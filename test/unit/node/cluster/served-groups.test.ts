@@ -54,7 +54,7 @@ beforeEach(() => {
   served.poll();
 });
 
-/** The groups that are unserved after the usual time of an election. */
+/** The groups that are still unserved after a normal election would have finished. */
 function unservedLater(): number[] {
   served.changed();
   served.poll();
@@ -81,7 +81,7 @@ describe('a group with a local replica', () => {
   it('is served without a connection to its leader if another node can reach the leader', () => {
     view.hints.update(1, 5, 1, 2);
     replicas.set(1, { leaderNode: 0, suspect: null });
-    // Frames of the last known leader arrive, and none of them claims the leadership.
+    // Frames from the last known leader arrive, but none of them claims the leadership.
     expect(unservedLater()).toEqual([1]);
     alive.delete(2);
     expect(unservedLater()).toEqual([]);

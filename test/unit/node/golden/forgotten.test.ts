@@ -1,4 +1,7 @@
-/** The bytes of the command by which the meta group forgets a member, as in records.test.ts: test/golden/forgotten-v1.json. */
+/**
+ * Pins the bytes of the meta group's command to forget a member in test/golden/forgotten-v1.json. See also
+ * records.test.ts.
+ */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { applyMetaCommand, encodeForget, encodeRegister } from '../../../../src/meta/index.js';
@@ -9,7 +12,7 @@ const golden = JSON.parse(
 ) as Record<string, string>;
 const START = { node: 4, bootNumber: 2 ** 33, nonce: 'a nonce', weight: 100, labels: [] };
 
-it('the bytes are what this program writes', () => {
+it('this build writes the pinned bytes', () => {
   expect({ 'forget command': Buffer.from(encodeForget(START)).toString('hex') }).toEqual(golden);
 });
 

@@ -1,6 +1,6 @@
 /**
- * The first bytes in the log of a replica that continues alone (docs/decisions/0018-lost-majority.md), for a shard and for the
- * meta group, as in records.test.ts: test/golden/lost-majority-v1.json.
+ * Pins the first log entries of a replica that continues alone (docs/decisions/0018-lost-majority.md), for a shard and
+ * for the meta group, in test/golden/lost-majority-v1.json. See also records.test.ts.
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -34,7 +34,7 @@ function firstEntry(command: Uint8Array): Uint8Array {
   return successorOf({ ...AT, command }).entries[0]?.data ?? new Uint8Array(0);
 }
 
-/** The state of a new machine after the entries, and its results. */
+/** Applies the entries to a new state machine, and returns its state and the results. */
 function after(machine: StateMachine, entries: Uint8Array[], name: string): Record<string, Sample> {
   const results = resultsOf(machine, entries);
   return {
@@ -54,7 +54,7 @@ function samples(shard: Uint8Array[], meta: Uint8Array[]): Record<string, Sample
   };
 }
 
-it('the bytes are what this program writes', () => {
+it('this build writes the pinned bytes', () => {
   const w = new ByteWriter();
   encodeRecovered(w);
   const members = {

@@ -1,4 +1,4 @@
-/** When a coordinator gives up a copy for lack of memory. */
+/** When a coordinator aborts a copy for lack of memory. */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../../src/base/index.js';

@@ -40,15 +40,18 @@ class LifecycleUnderTest {
   readonly removed: number[] = [];
   readonly counted = new Counter();
   readonly sent: { node: number; message: Message }[] = [];
-  /** The answer of the meta group; null when it can't be reached. */
+  /** The meta group's response, or null if it is unreachable. */
   state: MetaState | null = null;
   nowMs = 0;
-  /** The answer of the group's leader: null when there is none; by default the members that the meta group knows. */
+  /**
+   * The response from the group's leader, or null if there is no leader. Defaults to the members in the meta group's
+   * state.
+   */
   told: GroupMembers | null | undefined;
   asked = 0;
   readonly lifecycle: Lifecycle;
 
-  /** `knownVersion`: the version of the group's configuration in this node's copy of the meta group's state. */
+  /** `knownVersion` is the version of the group's configuration in this node's copy of the meta group's state. */
   constructor(public knownVersion = 1) {
     const host = {
       replica: (group: number) => this.replicas.get(group) ?? null,
@@ -113,7 +116,7 @@ class LifecycleUnderTest {
     return this.replicas.get(GROUP)?.id;
   }
 
-  /** `commit`: the commit index in a heartbeat. */
+  /** `commit` is the commit index in a heartbeat. */
   hear(
     to: number,
     type: 'append' | 'heartbeat' | 'vote' = 'heartbeat',
@@ -185,7 +188,7 @@ test('E40 a replica that was removed while its node was down is found with the n
     ...EMPTY_META,
     shards: [{ id: GROUP, firstSlot: 0, lastSlot: 1, initialClusterVersion: 1, ...known }],
   });
-  // The configuration is as old as the replica's own, or older: there is nothing to ask.
+  // The configuration is no newer than the replica's own, so no query is needed.
   node.lifecycle.onMap(state(members(1, 4, [1, 2, 3])));
   node.lifecycle.onMap(state(members(2, 3, [1, 2, 3])));
   node.poll();
@@ -216,7 +219,7 @@ test('E132 a replica that is missing only from the map stays until its leader co
   node.nowMs += 500;
   node.poll();
   expect([node.idHere(), node.asked]).toEqual([2, 2]);
-  // The leader was asked while it was still replacing the replica, so it is asked again soon.
+  // The leader was queried while it was still replacing the replica, so it is queried again soon.
   node.told = members(4, 4, [1, 3, 4]);
   node.nowMs += 1_000;
   node.poll();
@@ -367,7 +370,7 @@ test('E84 the checkpoints of a removed replica are deleted once its tombstone is
   expect(node.checkpoints.files.size).toBe(2);
   for (const run of node.waiting) run();
   expect([...node.checkpoints.files.keys()].map((key) => Number.parseInt(key))).toEqual([GROUP + 1]);
-  // Nothing more is asked about it either.
+  // The node also sends no more queries about the replica.
   const asked = node.reports.length;
   for (let i = 0; i < 3; i++) node.poll();
   expect(node.reports.length).toBe(asked);
@@ -399,7 +402,7 @@ test('E119 a lost report is repeated until the meta group knows the change, even
   };
   const [first, second] = nodes as [LifecycleUnderTest, LifecycleUnderTest];
   const old = lead(first);
-  for (let i = 0; i < 3; i++) first.poll(); // the meta group answers none of them
+  for (let i = 0; i < 3; i++) first.poll(); // the meta group responds to none of them
   expect(first.reports.map((report) => report.members.configurationVersion)).toEqual([4, 4, 4]);
   old.raft = { role: 'follower', status: () => ({ followers: [] }) };
   first.poll();

@@ -1,4 +1,7 @@
-/** Checkpoints by request, by age and by gain, on whole hosts. For the command line see unit/cli/commands/shard/checkpoint. */
+/**
+ * Checkpoints triggered by request, by age and by gain, on real hosts. For the CLI, see
+ * unit/cli/commands/shard/checkpoint.
+ */
 import { describe, expect, it } from 'vitest';
 import type { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
 import type { Answered, NodeCalls } from '../../../../src/node/cluster/node-calls.js';
@@ -18,7 +21,7 @@ class Scene {
   readonly hosts = new TestHosts(3);
   readonly sink = new RecordingSink();
   readonly services: ShardCheckpoints[];
-  /** Nodes that answer no call. */
+  /** Nodes that don't respond to calls. */
   readonly away = new Set<number>();
   private writes = 0;
 
@@ -230,7 +233,7 @@ describe('checkpoints by gain', () => {
     expect(scene.written()).toEqual([1, 0, 0]);
   });
 
-  it('take a hundredth of the time', () => {
+  it('take 1% of the time', () => {
     const scene = new Scene(AGE_MS);
     const { clock } = scene.hosts.node(1);
     const beganMs = clock.monoMs();

@@ -1,5 +1,5 @@
 /**
- * How the node that gets the request evaluates the replicas' replies. For complete nodes, see
+ * How the node that receives a verify request evaluates the replicas' replies. For tests with complete nodes, see
  * test/sim/nodes/shard-verify.test.ts.
  */
 import { expect, test } from 'vitest';

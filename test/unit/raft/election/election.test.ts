@@ -250,8 +250,8 @@ test('E103 a suspect replica never campaigns, votes or acknowledges, and still f
     makeMessage('vote', { term: 2 }),
   ];
   for (const message of messages) raft.step(message);
-  // It requests a replacement when it receives no messages, and in response to a heartbeat. It sends nothing that
-  // counts toward a quorum.
+  // The replica requests a replacement when it receives no messages, and in response to a heartbeat. It sends nothing
+  // that counts toward a quorum.
   expect(new Set(sent(raft).map(({ type }) => type))).toEqual(new Set(['suspect']));
   expect([raft.role, raft.term, raft.leader, raft.status().vote]).toEqual(['follower', 3, 2, 0]);
 });

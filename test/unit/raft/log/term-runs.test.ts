@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { TermRuns } from '../../../../src/raft/log.js';
 
-/** The log of follower (f) in figure 7, after a truncation point. */
+/** The log of follower (f) in figure 7 of the Raft paper, after a truncation point. */
 function makeRuns(): TermRuns {
   const runs = [
     { index: 11, term: 2 },

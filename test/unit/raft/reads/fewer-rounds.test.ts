@@ -52,7 +52,7 @@ test('a witness confirms nothing at a new leader, or at a former one', () => {
   expect(raft.isConfirmedBy(2, 1)).toBe(false);
 });
 
-test('two replicas are no quorum of four voters, or of a joint configuration', () => {
+test('two replicas are not a quorum of four voters, or of a joint configuration', () => {
   const joint = makeReadyLeader();
   joint.applyConfiguration(makeConfiguration([1, 2, 3], { version: 2, outgoing: [1, 4, 5] }));
   for (const raft of [makeReadyLeader([1, 2, 3, 4]), joint]) {

@@ -153,7 +153,7 @@ test('E4 a sole voter confirms at once, after its first own commit', () => {
 
 const JOINT = makeConfiguration([1, 4, 5], { version: 2, outgoing: [1, 2, 3], autoLeave: true });
 
-test('E9 a change of members voids open rounds: the new ones need both majorities of a joint configuration', () => {
+test('E9 a membership change cancels open rounds, and the new rounds need both majorities of a joint configuration', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   expect(sent(raft)).toMatchObject([{ type: 'read_round', round: 1 }, { round: 1 }]);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Inflights } from '../../../../src/raft/state.js';
 
-test('the window is limited in messages', () => {
+test('the window limits the number of messages', () => {
   const window = new Inflights(3, 1000);
   for (const index of [1, 2, 3]) window.add(index, 1);
   expect(window.full).toBe(true);
@@ -10,7 +10,7 @@ test('the window is limited in messages', () => {
   expect([window.full, window.count, window.bytes]).toEqual([false, 1, 1]);
 });
 
-test('E33 the window is limited in bytes, at the limit and not before; one large message passes', () => {
+test('E33 the window is full at its byte limit and not before; one large message is still accepted', () => {
   const window = new Inflights(100, 10);
   window.add(1, 9);
   expect(window.full).toBe(false);

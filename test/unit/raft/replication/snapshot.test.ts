@@ -94,7 +94,7 @@ test('an installed snapshot replaces log and applied state, and is acknowledged 
   expect(ready.messagesAfterPersist).toMatchObject([{ type: 'append_response', index: 9, reject: false }]);
   const { firstIndex, lastIndex, commit, applied, configuration } = raft.status();
   expect([firstIndex, lastIndex, commit, applied, configuration.version]).toEqual([10, 9, 9, 9, 2]);
-  // What follows is applied after both are durable.
+  // The entries after the snapshot are applied once both they and the snapshot are durable.
   raft.step(
     makeMessage('append', { term: 3, prevIndex: 9, prevTerm: 2, entries: makeEntries([3], 10), commit: 10 }),
   );

@@ -86,7 +86,7 @@ it('keys in a generation only ascend from drain to drain, and none is deleted', 
     model.crash('power');
     model.recover();
   }
-  // The first write is that of the state.
+  // The first write goes to the state store.
   const { calls, contexts } = apply.mock;
   const lastKeys = new Map<unknown, string>();
   for (const [i, [batch]] of calls.entries()) {

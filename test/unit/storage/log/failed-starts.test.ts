@@ -1,4 +1,4 @@
-/** Starts that fail, as they do over and over on a full disk. */
+/** Repeated failed starts, as happen on a full disk. */
 import { expect, it } from 'vitest';
 
 import type { OrderedStore } from '../../../../src/ports/index.js';

@@ -57,7 +57,7 @@ async function makeLog(): Promise<string> {
   log.createGroup(1, 11, CONFIGURATION);
   log.saveHardState(1, { term: 1, vote: 2, commit: 0 });
   for (let index = 1; index <= 100; index++) {
-    // This one bypasses the journal, so that no drain is due or in flight afterwards.
+    // This entry bypasses the journal, so that no drain is due or in flight afterward.
     log.append(1, [makeEntry(index, 1, `entry ${index} `.padEnd(index === 99 ? 70_000 : 300))]);
     await flush(log);
   }
@@ -73,7 +73,7 @@ function flip(file: string, text?: string): void {
   writeFileSync(file, bytes);
 }
 
-/** A LevelDB's files with this extension. */
+/** The files of a LevelDB store that have this extension. */
 const filesOf = (store: string, ending: RegExp): string[] =>
   readdirSync(store)
     .filter((name) => ending.test(name))

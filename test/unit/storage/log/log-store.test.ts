@@ -385,7 +385,7 @@ describe('log store', () => {
       const world = new StorageWorld(events);
       makeNode(world, 2, 5);
       world.drain();
-      // The generation of the first start is nearly empty, so the second relocates it at once.
+      // The first start's generation is nearly empty, so the second start relocates it immediately.
       const log = world.reopen();
       for (let i = 0; i < events; i++) world.loop.step();
       world.do((done) => log.close(done));

@@ -60,7 +60,7 @@ function drainAndKill(world: StorageWorld): void {
   world.endLife('kill');
 }
 
-/** Flips a bit in the fields of a record of the state. */
+/** Flips a bit in the fields of a state record. */
 function damageRecord(world: StorageWorld, pick: (key: Uint8Array) => boolean): void {
   const { key, value } = must(
     world.disk.storeRecords(STORE).find((record) => pick(record.key)),
@@ -563,7 +563,8 @@ describe('recovery outcomes', () => {
     let log = makeBusyNode(world, 5);
     log.putNodeValue('fence', Uint8Array.of(1));
     world.flush(log);
-    // Each start writes from the journal's beginning, so the third overwrites the newer value, but not the older one.
+    // Each start writes from the beginning of the journal, so the third start overwrites the newer value but not the
+    // older one.
     for (const name of ['fence', 'other']) {
       log = world.reopen();
       log.putNodeValue(name, Uint8Array.of(2));

@@ -1,4 +1,6 @@
-/** Behind a shared address, the connections of one program reach different nodes. It must still see one server. */
+/**
+ * Behind a shared address, one program's connections reach different nodes. The program must still see a single server.
+ */
 import { describe, expect, it } from 'vitest';
 import { HarnessCluster, newsOf } from '../pubsub/harness-cluster.js';
 import type { FakeStream } from '../resp-harness.js';

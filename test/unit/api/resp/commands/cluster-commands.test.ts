@@ -1,7 +1,7 @@
 /**
- * `moved` listeners, which redirect clients as Redis Cluster does, and every reply of CLUSTER. This node is node 3 of
- * 3; shards 1 and 4 are led by node 1, shard 2 by node 2, shard 3 here (fake-directory.ts). Shapes and texts were
- * compared with those of redis-server 7.0.15 with cluster-enabled yes.
+ * Tests `moved` listeners, which redirect clients as Redis Cluster does, and every CLUSTER reply. This is node 3 of 3.
+ * Node 1 leads shards 1 and 4, node 2 leads shard 2, and this node leads shard 3 (fake-directory.ts). The replies were
+ * compared with redis-server 7.0.15 with `cluster-enabled yes`.
  */
 import { beforeEach, describe, expect, it, test } from 'vitest';
 import { clusterNodeId } from '../../../../../src/api/resp/commands/cluster-topology.js';
@@ -24,7 +24,7 @@ beforeEach(() => {
 });
 
 const slot = (key: string): number => slotOfKey(Buffer.from(key));
-/** The first of `prefix:0`, `prefix:1`, … whose shard is the one wanted. */
+/** Returns the first of `prefix:0`, `prefix:1`, … that belongs to the given shard. */
 function keyOf(shard: number, prefix = 'key'): string {
   for (let i = 0; ; i++)
     if (Math.floor(slot(`${prefix}:${i}`) / SHARD_SLOTS) + 1 === shard) return `${prefix}:${i}`;
@@ -314,7 +314,7 @@ describe('READONLY', () => {
     expect(ask(moved, 'MGET', `{${key}}a`, `{${key}}b`)).toBe('*2\r\n$-1\r\n$-1\r\n');
     expect(new Set(flags())).toEqual(new Set([Consistency.follower]));
     expect(ask(moved, 'SET', key, 'v')).toContain('-MOVED');
-    // No replica of shard 2 is here.
+    // This node has no replica of shard 2.
     expect(ask(moved, 'GET', keyOf(2))).toContain('-MOVED');
     expect(ask(moved, 'MGET', key, keyOf(3))).toMatch(CROSSSLOT);
   });

@@ -123,7 +123,7 @@ describe('GETEX', () => {
 });
 
 describe('metrics by kind of command', () => {
-  it('reads that write count as reads, deletes as deletes, and sets as sets', () => {
+  it('GETEX and GETDEL count as reads, and the variants of SET and DEL count as sets and deletes', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(

@@ -15,7 +15,7 @@ function put(harness: RespHarness, client: FakeStream, keys: readonly string[]):
   }
 }
 
-/** The bulks of an array reply. */
+/** The bulk strings in an array reply. */
 function bulks(reply: string): string[] {
   const found = [...reply.matchAll(/\$\d+\r\n([^\r]*)\r\n/g)].map((match) => match[1] as string);
   expect(reply.startsWith(`*${found.length}\r\n`)).toBe(true);

@@ -16,7 +16,7 @@ interface ScanReply {
 }
 
 function scan(harness: RespHarness, client: FakeStream, cursor: string, ...options: string[]): ScanReply {
-  client.writes = []; // a walk has many replies
+  client.writes = []; // a full scan has many replies
   const reply = harness.ask(client, multibulk('SCAN', cursor, ...options));
   const [, next, count, list] = PAGE.exec(reply) ?? [];
   if (next === undefined) throw new Error(`no page: ${reply.slice(0, 200)}`);
@@ -25,7 +25,7 @@ function scan(harness: RespHarness, client: FakeStream, cursor: string, ...optio
   return { cursor: next, keys };
 }
 
-/** All keys that a whole walk returns; `between` runs before each call but the first. */
+/** Returns all keys from a full scan. `between` runs before each call except the first. */
 function walk(
   harness: RespHarness,
   client: FakeStream,

@@ -9,7 +9,7 @@ const SCRIPT = `-- ${'x'.repeat(9000)}\nreturn redis.call('EXISTS', KEYS[1])`;
 let harness: RespHarness;
 let client: FakeStream;
 let digest: string;
-/** Each command for a shard: `store` or `run`, with `+text` if it has the text. */
+/** The commands sent to shards. Each is `store` or `run`, followed by `+text` if it includes the script's text. */
 let sent: string[];
 
 beforeEach(() => {

@@ -1,6 +1,6 @@
 /**
- * DUMP payloads. The literal ones come from Redis 7.0.15. test/data/resp/dump.txt has more, and the replies to corrupt
- * ones.
+ * Tests DUMP payloads. The literal payloads come from Redis 7.0.15. test/data/resp/dump.txt has more of them, and the
+ * replies to corrupt payloads.
  */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../../src/base/index.js';

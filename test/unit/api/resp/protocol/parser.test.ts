@@ -10,7 +10,7 @@ import { multibulk } from '../resp-harness.js';
 
 const LIMITS: ParserLimits = { valueBytesMax: 1024 * 1024, commandBytesMax: 4 * 1024 * 1024 };
 
-/** Commands as lists of words; an error is the last element. */
+/** Returns each command as a list of words. If there is an error, it is the last element. */
 function parse(chunks: readonly string[], limits = LIMITS): (string[] | string)[] {
   const parser = new RespParser(limits);
   const found: (string[] | string)[] = [];

@@ -41,7 +41,7 @@ export class HarnessCluster {
     return this.node(id).connect();
   }
 
-  /** Sends, settles, and returns what came back since. */
+  /** Sends the bytes, runs all nodes until they are idle, and returns the new output. */
   ask(id: NodeId, stream: FakeStream, bytes: string): string {
     const before = stream.text.length;
     this.node(id).send(stream, bytes);
@@ -50,7 +50,7 @@ export class HarnessCluster {
   }
 }
 
-/** Returns what the stream got since the last call. */
+/** Returns a function that returns the stream's output since its previous call. */
 export function newsOf(stream: FakeStream): () => string {
   let seen = stream.text.length;
   return () => {

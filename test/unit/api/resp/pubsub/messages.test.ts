@@ -1,6 +1,6 @@
 /**
- * What clients publish at one node reaches the subscribers of all. The replies themselves are compared with Redis' in
- * recorded-replies.test.ts.
+ * Messages that are published on one node reach subscribers on all nodes. recorded-replies.test.ts compares the replies
+ * themselves with Redis.
  */
 import { describe, expect, it } from 'vitest';
 import { multibulk, RespHarness } from '../resp-harness.js';

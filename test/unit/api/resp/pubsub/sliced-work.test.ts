@@ -5,7 +5,7 @@ import { ManualTime, multibulk, RespHarness } from '../resp-harness.js';
 import { HarnessCluster, newsOf } from './harness-cluster.js';
 
 const CHANNEL = 'a'.repeat(16_000);
-/** Each takes about an eighth of a turn to compare with `CHANNEL`, and doesn't match it. */
+/** Comparing one of these patterns with `CHANNEL` takes about an eighth of a turn. None of them matches. */
 const COSTLY = Array.from({ length: 40 }, (_, i) => `*${'a'.repeat(1000)}${i}*`);
 const FORGET_ALL = '>2\r\n$10\r\ninvalidate\r\n_\r\n';
 

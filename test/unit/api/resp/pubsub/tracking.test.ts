@@ -10,7 +10,7 @@ const invalidate = (...keys: string[]): string =>
   `>2\r\n$10\r\ninvalidate\r\n*${keys.length}\r\n${keys.map((key) => `$${key.length}\r\n${key}\r\n`).join('')}`;
 const ALL = '>2\r\n$10\r\ninvalidate\r\n_\r\n';
 
-/** A client of the second node with these options; the first one leads all shards. */
+/** Connects a tracking client with these options to the second node. The first node leads all shards. */
 function tracking(options = ''): { w: HarnessCluster; client: FakeStream; writer: FakeStream } {
   const w = new HarnessCluster(2);
   const client = w.connect(2);

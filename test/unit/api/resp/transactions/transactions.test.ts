@@ -1,6 +1,7 @@
 /**
- * Goal: MULTI, EXEC and WATCH do what Redis does, and a transaction takes effect as a whole or not at all. Method: clients
- * of a server over real state machines; the replies are those of redis-server 7.0.15 unless the test says otherwise.
+ * Goal: MULTI, EXEC and WATCH behave as in Redis, and a transaction takes effect completely or not at all. Method:
+ * clients use a server with real state machines. Unless a test notes otherwise, the expected replies come from
+ * redis-server 7.0.15.
  */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from '../kv-gateway.js';
@@ -219,7 +220,7 @@ describe('WATCH', () => {
 });
 
 describe('with keys in several shards, on a fast listener', () => {
-  // Of four shards: a is in the last one, b in the first, c in the second.
+  // With four shards, a is in shard 4, b in shard 1, and c in shard 2.
   it('each shard runs its part by itself, and the replies are one array in the order of the commands', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
@@ -227,7 +228,7 @@ describe('with keys in several shards, on a fast listener', () => {
     const replies = `+OK|${'+QUEUED|'.repeat(7)}*7|+OK|+OK|*3|$1|2|$-1|$1|1|:2|:2|:0|:0|`;
     expect(ask(harness, client, 'MULTI', ...queued, 'EXEC')).toBe(replies);
     expect(harness.gateway.submitted).toBe(4);
-    // The results come in another order.
+    // The results arrive in a different order.
     const sent = ['MULTI', ...queued, 'EXEC'].map((line) => multibulk(...line.split(' '))).join('');
     expect(harness.ask(client, sent, (count) => count - 1).replaceAll('\r\n', '|')).toBe(replies);
   });

@@ -42,7 +42,7 @@ const COLLECTIONS = {
     /^stream entry=1700000000000-1=a=1 .* pending=group=consumer=1700000000000-1=\d+=1 /,
   ) as string,
 };
-/** Redis 7.0 has no field expiries, so it made these as ordinary hashes. */
+/** Redis 7.0 has no field expiries, so it stored these keys as ordinary hashes. */
 const KEYS_OF_7_0 = {
   ...STRINGS,
   ...COLLECTIONS,
@@ -121,8 +121,8 @@ describe('an RDB file', () => {
     ];
     const records = [
       [244, 1, 2, 0], // the size of a slot
-      [247, 0x81, 1, 2, 3, 4, 5, 6, 7, 8, 2, 2, 3, 1, 2, 3, 4, 0], // of a module
-      [243, 1, 1, 2, 3, 4, 5, 1, 0x70, 0], // beside a key
+      [247, 0x81, 1, 2, 3, 4, 5, 6, 7, 8, 2, 2, 3, 1, 2, 3, 4, 0], // a module's auxiliary data
+      [243, 1, 1, 2, 3, 4, 5, 1, 0x70, 0], // metadata for a key
       [1, 1, 0x47, 2, 1, 0x70, 0xc0, 7],
       [3, 1, 0x48, 2, 1, 0x70, 1, 0x31, 1, 0x71, 254],
       [14, 1, 0x49, 1, ...ziplist],

@@ -1,4 +1,4 @@
-/** The scans that stand in for keyspace notifications on a server that hides its settings. */
+/** The scans that replace keyspace notifications when a server hides its settings. */
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { NotificationFeed } from '../../../../../src/operations/copies/redis/notification-feed.js';
