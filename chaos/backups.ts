@@ -28,7 +28,7 @@ const PAUSE_MS = [2_000, 6_000] as const;
 const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
-/** An archiver is killed after this many cuts. Its successor starts with a backup, which is slow under faults. */
+/** An archiver is killed after this many cuts. The next archiver starts with a backup, which is slow under faults. */
 const ARCHIVER_LIFE_CUTS = [20, 90] as const;
 const LOOK_AGAIN_MS = 100;
 /** How many of the archive's cuts are restored: one per `seconds` of run time, between `min` and `max`. */
@@ -76,7 +76,7 @@ export class Backups {
       await rest(floor, prng.between(...PAUSE_MS) * Math.max(1, this.runSeconds / FULL_PACE_SECONDS));
     }
     const failure = await this.create(false);
-    if (failure !== '') throw new Error(`no backup of the healed cluster: ${failure}`);
+    if (failure !== '') throw new Error(`the backup of the healed cluster failed: ${failure}`);
   }
 
   /** Returns the reason for the failure, or an empty string on success. */
@@ -199,7 +199,7 @@ async function readKeys(
   const read = async (key: string): Promise<void> => {
     const isList = key.startsWith(LIST_KEYS) || key.startsWith(PURSE_KEYS);
     const reply = await (isList ? client.call('LRANGE', key, 0, -1) : client.call('GET', key));
-    if (reply instanceof ReplyError) throw new Error(`the restored ${key}: ${reply.text}`);
+    if (reply instanceof ReplyError) throw new Error(`reading the restored key ${key} failed: ${reply.text}`);
     if (reply !== null) values.set(key, reply as string | string[]);
   };
   let cursor = '0';

@@ -12,12 +12,12 @@ try {
   const { during, files, acknowledged } = await killDuringCheckpoints(sandbox, rounds, (tally) => {
     if (tally.rounds % 10 === 0)
       process.stdout.write(
-        `${tally.rounds} kills, ${tally.during} of them with a checkpoint half written; ${tally.acknowledged} writes acknowledged\n`,
+        `${tally.rounds} kills, ${tally.during} of them during a checkpoint; ${tally.acknowledged} writes acknowledged\n`,
       );
   });
   process.stdout.write(
-    `ok: ${rounds} kills, ${during} left a half-written checkpoint, ${files} whole ones were found; ` +
-      `all ${acknowledged} acknowledged writes are there, none counted twice\n`,
+    `ok: ${rounds} kills, ${during} left a partly written checkpoint, ${files} complete checkpoints were found; ` +
+      `all ${acknowledged} acknowledged writes survived, and none was applied twice\n`,
   );
 } finally {
   await sandbox.close();

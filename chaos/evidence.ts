@@ -20,7 +20,7 @@ import type { QueueFindings } from './verdict/check-queues.js';
 export interface ChaosOptions {
   readonly nodes: number;
   readonly seconds: number;
-  /** The run continues after `seconds` until it has these counts, for up to two more minutes. */
+  /** The run continues past `seconds` until it reaches these counts, for up to two more minutes. */
   readonly atLeast?: { readonly faults: number; readonly acknowledged: number };
   readonly seed: number;
   readonly faults: readonly FaultName[];
@@ -29,9 +29,9 @@ export interface ChaosOptions {
   readonly evicts: boolean;
   /** Most keys are in the cold tier. */
   readonly hasTier?: true;
-  /** With TLS and users. */
+  /** The cluster uses TLS and authentication. */
   readonly isSecure?: true;
-  /** The nodes run a build with this rule broken. */
+  /** The planted bug in the nodes' build, if any. */
   readonly bug: BugName | null;
   readonly note: (line: string) => void;
 }
@@ -48,7 +48,7 @@ export interface Evidence {
   readonly ranges: readonly SlotRange[];
   readonly faults: readonly ReportedFault[];
   readonly watch: Pick<Watch, 'looks' | 'usage' | 'places'>;
-  /** From the first request until everything was healed. */
+  /** The time from the first request until all faults were healed. */
   readonly durationMs: number;
   readonly lastReads: LastReads | null;
   readonly near: NearFindings;
@@ -60,13 +60,13 @@ export interface Evidence {
   /** Also null without the corresponding workload. */
   readonly bank: BankFindings | null;
   readonly appends: AppendFindings | null;
-  /** The nodes' metrics after the last reads; only with a cold tier. */
+  /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** Also null if the run doesn't create backups. */
   readonly backups: BackupFindings | null;
   /** The settled cluster's state, before the nodes were stopped. */
   readonly cluster: ClusterResponse | null;
-  /** Descriptions of outdated state that nodes should have discarded by then. */
+  /** Descriptions of outdated state that the nodes should have discarded. */
   readonly zombies: readonly string[] | null;
   /** Descriptions of leftovers from cross-shard transactions. */
   readonly locks: readonly string[] | null;

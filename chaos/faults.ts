@@ -70,12 +70,15 @@ const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
  * (expiry-bounds.ts).
  */
 const CLOCK_REST_MS = 3_000;
-/** A hand-over is short, so other faults would seldom hit one by chance. These are aimed at it, if the run has them. */
+/**
+ * A hand-over is short, so other faults would rarely overlap it by chance. These faults are timed to hit it, if the run
+ * includes them.
+ */
 const AIMED_FAULTS: readonly FaultName[] = ['kill', 'power', 'partition', 'one-way', 'pause'];
 const AIM_CHANCE = 0.7;
 const ABORT_CHANCE = 0.1;
 const AIMED_PHASES = ['creating', 'copying', 'cleaning'];
-/** Measured from the start of the targeted phase. */
+/** The delay between the start of the targeted phase and the fault. */
 const AIM_DELAY_MS: Range = [0, 200];
 
 export class Nemesis {

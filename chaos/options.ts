@@ -48,7 +48,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
   if (evicts && values.tier)
     throw new UsageError('--tier cannot be used with --evict, because no key would be evicted');
-  // A long list never moves to the cold tier.
+  // The `queue` workload is excluded with a cold tier, because a long list never moves to that tier.
   const possibleWorkloads = WORKLOADS.filter(
     (name) => !(evicts && ATOMIC_WORKLOADS.includes(name)) && !(values.tier && name === 'queue'),
   );

@@ -52,17 +52,20 @@ import { socketsOf, Watch } from './watch.js';
  */
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
-/** Each reader starts at a different node. They use circuit breakers, as clients do by default. */
+/**
+ * The number of near cache readers. Each connects to a different node first, and uses circuit breakers, as clients do
+ * by default.
+ */
 const NEAR_READERS = 2;
 /** How long a node may keep outdated state after all faults are healed. */
 const ZOMBIE_MS = 10_000;
-/** Twice the time in which the locks of a dead driver must be resolved. */
+/** How long locks may remain. This is twice the time in which a failed driver's locks must be resolved. */
 const LOCKS_MS = 10_000;
 /**
  * A merged shard resolves in-doubt writes until it is retired. This delay is longer than any fault can block a client.
  */
 const RETIRE_AFTER_MS = 40_000;
-/** Once the clients are done, nothing is in doubt. */
+/** Once the clients have stopped, no writes are in doubt, so merged shards can be retired quickly. */
 const RETIRE_SOON_MS = 1_000;
 /** The maximum time between two faults. */
 const FAULT_MS_MAX = 3_000;
@@ -138,7 +141,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const backups = options.workloads.includes('backup')
     ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'), options.seconds)
     : null;
-  const backingUp = backups && attempts.run('making backups', backups.run());
+  const backingUp = backups && attempts.run('creating backups', backups.run());
   const queueClients = hasQueues ? new QueueClients(floor, prng.stream('queues')) : null;
   const appendClients = options.workloads.includes('append')
     ? new AppendClients(floor, prng.stream('appends'))
@@ -177,7 +180,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const zombies = await look('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
   const locks = await look('checking for leftover locks', cluster.locks(LOCKS_MS));
   note('running the final reads');
-  const lastReads = await look('the last reads', readLastly(floor));
+  const lastReads = await look('running the final reads', readLastly(floor));
   const queues = queueClients && (await look('reading the queues', queueClients.finish()));
   const audited = bank && (await look('auditing the bank', bank.finish()));
   const appends = appendClients && (await look('reading the appended keys', appendClients.finish()));
@@ -268,7 +271,7 @@ async function hurt(
   times: Prng,
   nowMs: () => number,
 ): Promise<void> {
-  // A fault that is still in progress may turn out to have done nothing.
+  // Only count finished faults, because a fault that is still in progress may turn out to have had no effect.
   const needsFaults = (): boolean =>
     nowMs() < seconds * 1000 || nemesis.played.filter(({ untilMs }) => untilMs > 0).length < atLeast.faults;
   const isDone = (): boolean => !needsFaults() && history.acknowledged >= atLeast.acknowledged;

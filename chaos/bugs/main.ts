@@ -12,13 +12,13 @@ import { judge } from '../verdict/judge.js';
 import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
 
 const HELP = `npm run chaos:bugs -- [options]
-  --only BUG     one of ${BUGS.join(', ')}; may be repeated (default: all, then the build as it ships)
-  --seconds N    of faults for each (default 30)
-  --seed N       of the first run for each (default 1); more follow, until it is found, for up to two minutes
+  --only BUG     one of ${BUGS.join(', ')}; may be repeated (default: all, then the unmodified build)
+  --seconds N    how long each run injects faults (default 30)
+  --seed N       seed of each bug's first run (default 1); runs repeat for up to two minutes until the bug is found
   --help
-Exit code 0 only if each was found by a checker of its rule, and the build as it ships passed.`;
+The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed.`;
 const NODES = 5;
-/** No new run starts after this time. */
+/** No new run for a bug starts after this much time. */
 const HUNT_MS_MAX = 120_000;
 
 const { values } = parseArgs({
@@ -72,8 +72,8 @@ async function passesUnbroken(): Promise<boolean> {
   for (const evicts of [false, true]) {
     const chosen = { bug: null, faults, workloads: CLIENT_WORKLOADS, evicts };
     const refused = await refusals(chosen, Number(values.seed));
-    const name = evicts ? 'as it ships, evicting' : 'as it ships';
-    const verdict = refused.length === 0 ? 'passed' : `REFUSED by ${refused.join(', ')}`;
+    const name = evicts ? 'unmodified (--evict)' : 'unmodified';
+    const verdict = refused.length === 0 ? 'passed' : `FAILED: ${refused.join(', ')}`;
     process.stdout.write(`${name.padEnd(21)} ${verdict}\n`);
     hasPassed &&= refused.length === 0;
   }

@@ -37,14 +37,14 @@ export interface PlantedBug {
 
 export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   'no-fsync': {
-    rule: 'what is acknowledged outlives a power cut of all nodes',
+    rule: 'acknowledged writes survive a power cut on all nodes',
     edits: [{ file: 'node/create-node.js', from: 'sync: settings.log.sync,', to: 'sync: false,' }],
     faults: ['blackout'],
     workloads: ['set', 'register'],
     seenBy: ['linearizable', 'sets'],
   },
   'read-without-quorum': {
-    rule: 'a leader answers reads only once a quorum says that it still leads',
+    rule: 'a leader serves reads only after a quorum confirms that it is still the leader',
     edits: [
       {
         file: 'raft/read-index.js',
@@ -59,7 +59,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['linearizable'],
   },
   'sessions-off': {
-    rule: 'a write that comes again in its session is applied once',
+    rule: 'a write that is retried in the same session is applied only once',
     edits: [
       {
         file: 'kv/requests/request-runner.js',
@@ -72,7 +72,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['linearizable', 'sets'],
   },
   'fence-ignored': {
-    rule: 'a replica that its group went without stops and is deleted',
+    rule: 'a replica that was removed from its group stops and is deleted',
     edits: [
       {
         file: 'node/replicas/lifecycle.js',
@@ -85,7 +85,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['disks'],
   },
   'local-expiry': {
-    rule: 'keys expire by the time in the log, whatever a node takes for the time',
+    rule: "keys expire by the time in the log, regardless of a node's clock",
     edits: [
       {
         file: 'kv/state/shard-state.js',
@@ -98,7 +98,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['linearizable', 'replicas'],
   },
   'stale-for-ever': {
-    rule: 'a stale read shows nothing older than its bound',
+    rule: 'a stale read never returns data older than its staleness bound',
     edits: [
       {
         file: 'group/reads.js',
@@ -111,7 +111,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['linearizable'],
   },
   'evicts-others': {
-    rule: 'an eviction drops the version of an item that the leader chose, and no other item',
+    rule: 'an eviction removes only the item version that the leader chose',
     edits: [
       {
         file: 'kv/requests/internal-commands.js',
@@ -130,7 +130,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['linearizable', 'sets'],
   },
   'probe-unread': {
-    rule: 'a node returns the probe of a watch only after it has read the shard',
+    rule: 'a node returns a watch probe only after it has read the shard',
     edits: [
       {
         file: 'api/grpc/watched-shards.js',
@@ -146,7 +146,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['near'],
   },
   'position-ignored': {
-    rule: 'a watch that is opened again goes on at its positions',
+    rule: 'a reopened watch resumes from its saved positions',
     edits: [
       {
         file: 'api/grpc/watches.js',
@@ -159,7 +159,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['watch'],
   },
   'replies-dropped': {
-    rule: "a popped job reaches its client even if the leader's answer is lost",
+    rule: "a popped job reaches its client even if the leader's response is lost",
     edits: [
       {
         file: 'kv/sessions.js',
@@ -172,7 +172,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['queues'],
   },
   'commit-forgotten': {
-    rule: 'a committed transaction is finished in all its shards, even if its driver dies',
+    rule: 'a committed transaction completes in all its shards, even if its driver crashes',
     edits: [
       { file: 'gateway/transactions/resolver.js', from: 'finish(lastByte === 1)', to: 'finish(false)' },
       {
@@ -186,7 +186,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['bank'],
   },
   'reads-unvalidated': {
-    rule: 'a read of several shards is repeated if one of its keys has changed meanwhile',
+    rule: 'a cross-shard read is retried if one of its keys changes in the meantime',
     edits: [{ file: 'kv/transactions/parts.js', from: 'hasExpired || hasChanged ? 0 : 1', to: '1' }],
     faults: ['slow-net'],
     workloads: ['append'],

@@ -1,7 +1,7 @@
 /**
- * The workload `append`: transactions append unique elements to a few keys in different shards, and read whole keys.
- * chaos/history/check-list-append.ts looks for a serial order. Half of the keys are lists. The others are strings of words, so that
- * MGET, WATCH with MSET, and the SDK's transactions take part too.
+ * The `append` workload. Transactions append unique elements to a few keys in different shards, and read whole keys.
+ * chaos/history/check-list-append.ts then searches for a serial order. Half of the keys are lists. The other half are
+ * space-separated strings, so that MGET, WATCH with MSET, and the SDK's transactions are tested too.
  */
 import type { Prng } from '../../src/base/index.js';
 import type { ListStep, ListTransaction } from '../history/check-list-append.js';
@@ -23,7 +23,10 @@ import {
 } from './transaction-client.js';
 import type { Floor } from './workers.js';
 
-/** Active keys per type. Few enough for frequent conflicts, but not so few that transactions run one at a time. */
+/**
+ * The number of active keys per type. It is low enough for frequent conflicts, but not so low that transactions run one
+ * at a time.
+ */
 const ACTIVE_KEYS = 8;
 /** After this many appends a key is replaced, which keeps reads short. */
 const APPENDS_PER_KEY = 32;
@@ -33,7 +36,7 @@ const PIPELINE_CHANCE = 0.2;
 const PIPELINE_MAX = 4;
 const LAST_READS_AT_ONCE = 100;
 
-/** ARGV has each command's number of words, and then the words. */
+/** For each command, ARGV holds the number of words, followed by the words. */
 const RUN_ALL = `
 local replies, at = {}, 1
 while at <= #ARGV do
@@ -59,12 +62,12 @@ class ActiveKeys {
   );
   private elements = 0;
 
-  /** Keys may repeat. */
+  /** Picks random active keys. The same key may be picked more than once. */
   any(prng: Prng, count: number): string[] {
     return Array.from({ length: count }, () => prng.pick(this.active).key);
   }
 
-  /** At least two different strings. */
+  /** Picks at least two different string keys. */
   texts(prng: Prng): string[] {
     const keys = this.active.map(({ key }) => key).filter(isTextKey);
     return prng.shuffle(keys).slice(0, prng.between(2, TEXTS_MAX));
@@ -221,7 +224,7 @@ export class AppendClients {
     const outcomes = ways.map(async ({ name, draw, send }) => {
       const steps = draw(prng, this.keys);
       const keys = keysOf(steps);
-      // A connection's commands keep their order for each key.
+      // Commands on the same connection take effect in order for each key.
       const after = history
         .slice(first)
         .flatMap((earlier, i) => (earlier.steps.some(({ key }) => keys.includes(key)) ? [first + i] : []));

@@ -54,7 +54,7 @@ const scriptOf = ({ accounts, amount }: Transfer): Words => ['EVAL', TRANSFER, 2
 
 type Move = (client: TransactionClient, transfer: Transfer) => Promise<Outcome<unknown>>;
 
-/** These need one round trip, so they can be pipelined. */
+/** These transfers need only one round trip, so they can be pipelined. */
 const PIPELINED_MOVES: Readonly<Record<string, Move>> = {
   MULTI: (client, { accounts, amount }) =>
     client.multi([
@@ -78,7 +78,7 @@ const readsOf = ({ accounts, purses }: Branch): Words[] => [
   ...purses.map((key): Words => ['LRANGE', key, 0, -1]),
 ];
 
-/** Each returns the balances, and may add the purses' coins. */
+/** Each audit returns the balances, optionally followed by the coins in the purses. */
 const AUDITS: Readonly<
   Record<string, (client: TransactionClient, branch: Branch) => Promise<Outcome<Reply>>>
 > = {

@@ -20,7 +20,7 @@ export class FeedViolation extends Error {
 
 export type ItemOf = (hash: number, version: number, into: Item) => boolean;
 
-/** Items by `nameOf` their key, each as text: version, expiry and value. */
+/** Maps each key's name (`nameOf`) to its item's version, expiry and value, formatted as text. */
 export type Items = Map<string, string>;
 
 const CHUNK_ITEMS = 2;
@@ -66,24 +66,24 @@ export class FeedCopy {
   /** Applies the events that were read from the copy's position. */
   take(answer: FeedAnswer, bytes: Uint8Array, start: number, end: number, itemOf: ItemOf): void {
     if (answer.kind !== 'changes' && answer.kind !== 'end') {
-      refuseIf(end > start, `${answer.kind}, and bytes with it`);
+      refuseIf(end > start, `the ${answer.kind} reply unexpectedly contains events`);
       return;
     }
     const { reader } = this;
     let { version } = this.position;
     reader.reset(bytes, start, end);
     while (reader.next()) {
-      refuseIf(reader.version !== version + 1, `event ${reader.version} after ${version}`);
+      refuseIf(reader.version !== version + 1, `event ${reader.version} followed event ${version}`);
       version = reader.version;
       this.events++;
       if (this.apply(itemOf) || answer.kind === 'end') continue;
       this.owesUpTo = Math.max(this.owesUpTo, answer.newest.index);
     }
     const { next } = answer;
-    refuseIf(next.version !== version, `events up to ${version}, a position of ${next.version}`);
-    refuseIf(next.index < this.position.index, `from entry ${this.position.index} back to ${next.index}`);
-    refuseIf(next.term < this.position.term, `from term ${this.position.term} back to ${next.term}`);
-    refuseIf((answer.kind === 'end') !== (end === start), `${answer.kind} with ${end - start} bytes`);
+    refuseIf(next.version !== version, `the last event is ${version}, but the next position is ${next.version}`);
+    refuseIf(next.index < this.position.index, `the position moved back from entry ${this.position.index} to ${next.index}`);
+    refuseIf(next.term < this.position.term, `the position moved back from term ${this.position.term} to ${next.term}`);
+    refuseIf((answer.kind === 'end') !== (end === start), `the ${answer.kind} reply has ${end - start} bytes of events`);
     this.position = next;
     this.isWhole = answer.kind === 'end' || answer.isWhole;
   }
@@ -119,14 +119,14 @@ export class FeedCopy {
     switch (kind) {
       case EventKind.set:
       case EventKind.expiry: {
-        refuseIf(kind === EventKind.expiry && !items.has(key), `expiry of ${show(key)}, which is not there`);
+        refuseIf(kind === EventKind.expiry && !items.has(key), `expiry event for the missing key ${show(key)}`);
         if (!itemOf(reader.hash, version, item)) {
           items.set(key, REPLACED + version);
           return false;
         }
         refuseIf(
           nameOf(reader.database, latin1(item.keyBytes, item.keyStart, item.keyEnd)) !== key,
-          `${show(key)} names another item`,
+          `the event for ${show(key)} refers to another key's item`,
         );
         items.set(key, showItem(item));
         return true;
@@ -134,10 +134,10 @@ export class FeedCopy {
       case EventKind.deleted:
       case EventKind.expired:
       case EventKind.evicted:
-        refuseIf(!items.delete(key), `${show(key)} goes, and is not there`);
+        refuseIf(!items.delete(key), `removal event for the missing key ${show(key)}`);
         return true;
       case EventKind.flushed:
-        refuseIf(reader.keyEnd > reader.keyStart, 'a key was flushed');
+        refuseIf(reader.keyEnd > reader.keyStart, 'a flush event has a key');
         for (const name of items.keys()) if (databaseIn(name) === reader.database) items.delete(name);
         return true;
       case EventKind.allFlushed:
@@ -147,7 +147,7 @@ export class FeedCopy {
         this.swap(reader.database, reader.keyBytes[reader.keyStart] as number);
         return true;
       default:
-        throw new FeedViolation(`event of kind ${String(kind)}`);
+        throw new FeedViolation(`unknown event kind ${String(kind)}`);
     }
   }
 }
@@ -172,7 +172,7 @@ function databaseIn(name: string): number {
   return end < 0 ? 0 : Number(name.slice(0, end));
 }
 
-/** The items in the chunks of a shard's snapshot, without strays. */
+/** Returns the items in a shard's snapshot chunks, except for those in slots that the shard doesn't own. */
 export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   const items: Items = new Map();
   const item = new Item();

@@ -22,13 +22,13 @@ const WATCH_MS_MAX = 8_000;
 export interface WatchedChange {
   readonly shard: number;
   readonly version: number;
-  /** Null for `resync`. */
+  /** Null for a `resync` event. */
   readonly key: string | null;
-  /** When it arrived. */
+  /** When the event arrived. */
   readonly atMs: number;
 }
 
-/** Its span is from the call to the reply. */
+/** An acknowledged write. Its span lasts from the call to the reply. */
 export interface WatchedWrite extends Span {
   readonly key: string;
   readonly version: number;
@@ -37,7 +37,7 @@ export interface WatchedWrite extends Span {
 export interface WatchFindings {
   /** Writes that were acknowledged after the watch started. */
   readonly writes: readonly WatchedWrite[];
-  /** In order of arrival. */
+  /** The watch's events, in order of arrival. */
   readonly events: readonly WatchedChange[];
 }
 
@@ -123,5 +123,5 @@ function untilReady(watch: Watch): Promise<void> {
       () => true,
       () => false,
     );
-  return until(isReady, 'the watch has all changes');
+  return until(isReady, 'the watch has caught up');
 }

@@ -9,12 +9,12 @@ import { QuorateError, type Prng } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { rest, type Floor } from './workers.js';
 
-/** The default. A lower bound needs more probes, and the nodes are already busy. */
+/** The SDK's default staleness bound. A lower bound needs more probes, and the nodes are already busy. */
 export const MAX_STALE_MS = 1_000;
 const NAMESPACE = 'near';
 const WAYS = ['set', 'delete', 'tag'] as const;
 const KEYS = WAYS.flatMap((way) => [1, 2].map((number) => ({ way, key: `${way}-${number}` })));
-/** Long enough that most copies outlive the staleness bound before they are replaced. */
+/** This pause is long enough that most cached copies outlive the staleness bound before they are replaced. */
 const WRITE_PAUSE_MS_MAX = 4_000;
 const READ_PAUSE_MS_MAX = 100;
 const LOAD_MS_MAX = 40;
@@ -23,7 +23,7 @@ export interface NearWrite {
   readonly key: string;
   readonly count: number;
   readonly way: (typeof WAYS)[number];
-  /** When it was acknowledged; null if it was not. */
+  /** When the write was acknowledged, or null if it wasn't. */
   readonly returnMs: number | null;
 }
 

@@ -13,7 +13,7 @@ import { askSdk } from './sdk-calls.js';
 import { record, type Floor } from './workers.js';
 
 export const PULSE_MS = 200;
-/** Longer than a shard should ever be unavailable. */
+/** Each write's deadline, which is longer than a shard should ever be unavailable. */
 const DEADLINE_MS = 3_000;
 const EPOCH_MS = 1_000;
 

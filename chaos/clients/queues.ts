@@ -1,6 +1,6 @@
 /**
- * The workload `queue`: producers push unique jobs to lists, and consumers take them with blocking commands, through Redis'
- * protocol. There are three kinds of queue, one for each guarantee that chaos/verdict/check-queues.ts checks.
+ * The `queue` workload. Producers push unique jobs to lists, and consumers pop them with blocking commands, using the
+ * Redis protocol. There are three kinds of queue, one for each guarantee that chaos/verdict/check-queues.ts checks.
  *
  * A consumer never closes a connection with a command in flight, so it reads every reply that a node has written.
  */
@@ -13,7 +13,7 @@ import { missingJobs, QUEUE_KINDS, type QueueFindings, type QueueKind } from '..
 import { ReplyError, type Reply } from './resp-client.js';
 import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
 
-/** The prefix rules that the workload needs, by setting. */
+/** The prefix rules that the workload needs, keyed by setting name. */
 export const QUEUE_RULES = { 'rule:queue:*': 'evict=never', 'rule:queue:redelivered:*': 'redeliver=true' };
 
 /** Each kind of queue has these two lists, which start in different shards. */
@@ -22,13 +22,13 @@ export const QUEUE_SLOTS = LISTS.map(slotOf);
 const PRODUCERS = 2;
 const CONSUMERS = 3;
 const PUSH_PAUSE_MS_MAX = 100;
-/** Consumers pause now and then, so that they find a backlog as well as empty lists. */
+/** Consumers pause occasionally, so that they encounter both backlogs and empty lists. */
 const CONSUMER_PAUSE = { chance: 0.02, msMax: 2_000 };
 const BLOCK_SECONDS = 1;
 const PADDING_BYTES_MAX = 400;
-/** Longer than any fault. */
+/** The reply timeout, which is longer than any fault. */
 const REPLY_MS_MAX = 180_000;
-/** How long the jobs of a dead node may take to come back. */
+/** How long it may take to redeliver the jobs of a failed node. */
 const REDELIVERY_MS_MAX = 60_000;
 const LOOK_AGAIN_MS = 500;
 const PAGE_JOBS = 1_000;
@@ -36,7 +36,7 @@ const PAGE_JOBS = 1_000;
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
 /** Both destinations are in the same slot as list `a`, so jobs from `b` move across shards. */
 const destinationOf = (key: string): string => `queue:taken:{a}:${key}`;
-/** A job is its id, a space and padding. */
+/** A job consists of its ID, a space and padding. */
 const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';
 
 const NOT_SENT = Symbol('not sent');
@@ -63,7 +63,7 @@ class Client {
     try {
       return await this.connection.call(...words);
     } catch (error) {
-      if (isStuck) throw new Error(`${words[0]} of ${words[1]} was never answered`, { cause: error });
+      if (isStuck) throw new Error(`${words[0]} on ${words[1]} never got a reply`, { cause: error });
       this.close();
       return DISCONNECTED;
     } finally {
@@ -109,7 +109,10 @@ export class QueueClients {
     await Promise.all(clients);
   }
 
-  /** Reads what is left in the lists, once the cluster is healthy and the jobs of dead nodes have come back. */
+  /**
+   * Reads the jobs that remain in the lists, once the cluster is healthy and the jobs of failed nodes have been
+   * requeued.
+   */
   async finish(): Promise<readonly QueueFindings[]> {
     const endMs = performance.now() + REDELIVERY_MS_MAX;
     for (const found of this.findings) {
@@ -125,7 +128,7 @@ export class QueueClients {
     return this.findings;
   }
 
-  /** Returns how long to pause. */
+  /** Pushes one job. Returns the pause before the next request, in milliseconds. */
   private async push(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
     const id = `${found.kind}-${found.pushes.size}`;
     const push = { status: 'unknown' as HistoryStatus, callNs: this.floor.nowNs(), returnNs: Infinity };
@@ -144,7 +147,7 @@ export class QueueClients {
     return AFTER_FAILURE_MS;
   }
 
-  /** Returns how long to pause. */
+  /** Pops or moves one job. Returns the pause before the next request, in milliseconds. */
   private async take(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
     const keys = LISTS.map((list) => keyOf(found.kind, list));
     const source = prng.pick(keys);

@@ -2,7 +2,7 @@
  * Wraps commands in scripts for the chaos clients. The history treats them like plain commands: a script's intermediate
  * writes must never be visible, and a failed script must not change anything.
  */
-/** A value that no reader may ever get. */
+/** Writes an intermediate value that no reader may ever see. */
 const HALF_DONE = "redis.call('SET', KEYS[1], 'half done')";
 
 const PUT = `${HALF_DONE} return redis.call(unpack(ARGV))`;

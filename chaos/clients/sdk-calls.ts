@@ -45,6 +45,6 @@ async function call(sdk: CacheClient, asked: Asked, options: CallOptions): Promi
     case 'incr':
       return { output: Number(await sdk.increment(key, 1, options)) };
     default:
-      throw new Error(`${op} is not asked for through the SDK`);
+      throw new Error(`${op} isn't supported by the SDK workers`);
   }
 }

@@ -1,4 +1,7 @@
-/** The ways to run something atomically across shards, through Redis' protocol and the SDK. The workloads `bank` and `append` share them. */
+/**
+ * A client that runs atomic cross-shard requests, using the Redis protocol or the SDK. The `bank` and `append`
+ * workloads share it.
+ */
 import { QuorateError, type Prng } from '../../src/base/index.js';
 import { until } from '../processes/process-cluster.js';
 import { ReplyError, type Reply } from './resp-client.js';
@@ -7,7 +10,9 @@ import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } fro
 
 export type Words = readonly [command: string, ...args: (string | number)[]];
 
-/** `fail`: certainly not applied. A conflict is a failure that needs no pause. */
+/**
+ * `fail` means that the request definitely wasn't applied. After a conflict, the client can retry without backing off.
+ */
 export type Outcome<T> =
   | { readonly status: 'ok'; readonly value: T }
   | { readonly status: 'fail' | 'unknown'; readonly isConflict?: true };
@@ -18,9 +23,9 @@ export type Change = (values: readonly (string | null)[]) => readonly (readonly 
 /** There are many clients, because a client blocks while one of its shards is down. */
 const CLIENTS = 16;
 const PAUSE_MS_MAX = 300;
-/** A pipeline's requests may each wait for a lock. */
+/** The reply timeout. It is long because each request in a pipeline may wait for a lock. */
 const REPLY_MS_MAX = 20_000;
-/** A client moves to another node now and then, so that every node drives transactions. */
+/** A client occasionally switches nodes, so that every node drives transactions. */
 const RECONNECT_CHANCE = 0.01;
 
 /** Runs a workload's clients until the run ends. `step` returns the outcome of its last request. */
@@ -54,7 +59,7 @@ export class TransactionClient {
     private readonly prng: Prng,
   ) {}
 
-  /** An error that matches `conflict` is expected. */
+  /** Sends one command. An error that matches `conflict` counts as a conflict. */
   command(words: Words, conflict?: RegExp): Promise<Outcome<Reply>> {
     return this.send([words], conflict);
   }
@@ -69,7 +74,9 @@ export class TransactionClient {
     return { status: 'ok', value };
   }
 
-  /** WATCH, MGET, and an MSET in MULTI. Returns what was read. It can't be part of a pipeline. */
+  /**
+   * Runs WATCH and MGET, followed by an MSET inside MULTI. Returns the values that were read. It can't be pipelined.
+   */
   async watched(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
     const watch = await this.command(['WATCH', ...keys]);
     const read = watch.status === 'ok' ? await this.command(['MGET', ...keys]) : watch;
@@ -86,7 +93,7 @@ export class TransactionClient {
     return outcomeOf(this.floor.sdk.call<Reply>(command, ...args));
   }
 
-  /** Returns what its last attempt read. */
+  /** Runs an SDK transaction. Returns the values that its last attempt read. */
   sdkTransaction(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
     return outcomeOf(
       this.floor.sdk.transaction(async (transaction) => {
@@ -104,7 +111,7 @@ export class TransactionClient {
     this.connection = null;
   }
 
-  /** The outcome is the last command's. */
+  /** Sends the commands as a pipeline, and returns the last command's outcome. */
   private async send(commands: readonly Words[], conflict?: RegExp): Promise<Outcome<Reply>> {
     const { floor, prng } = this;
     this.connection ??= floor.connectResp(prng.pick(floor.addresses())).catch(() => null);

@@ -17,19 +17,22 @@ import { draw, twinOf, workloadOf, type Answer, type Asked, type ClientWorkload 
 
 const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
-/** If many clients retry immediately, they keep starting nodes from becoming ready. */
+/**
+ * The backoff after a failure. If many clients retried immediately, they would keep restarting nodes from becoming
+ * ready.
+ */
 export const AFTER_FAILURE_MS = 300;
 
 export type RespConnection = Pick<RespClient, 'call' | 'close'>;
 
-/** What all clients of a run share. */
+/** The state that all clients of a run share. */
 export interface Floor {
   readonly history: History;
   /** RESP addresses of all nodes. */
   readonly addresses: () => readonly string[];
   readonly connectResp: (address: string) => Promise<RespConnection>;
   readonly sdk: CacheClient;
-  /** Since the start of the run. */
+  /** The time since the start of the run. */
   readonly nowNs: () => number;
   isOver: boolean;
 }
@@ -69,12 +72,12 @@ export interface Duty {
   readonly pauseMsMax: number;
 }
 
-/** The default for most clients. */
+/** The default request mix for most clients. */
 export function usualDuty(workloads: readonly ClientWorkload[]): Duty {
   return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX };
 }
 
-/** Transactions only run over the Redis protocol. */
+/** The request mix for SDK clients. The `transaction` workload only runs over the Redis protocol. */
 export function sdkDuty(workloads: readonly ClientWorkload[]): Duty {
   return usualDuty(workloads.filter((name) => name !== 'transaction'));
 }
@@ -223,7 +226,7 @@ function wordsOf({ op, key, value, text = String(value), ttlMs }: Asked): (strin
     case 'put':
       return ['SET', key, text, ...ending];
     default:
-      throw new Error(`${op} is not asked for over Redis' protocol`);
+      throw new Error(`${op} isn't supported by the Redis workers`);
   }
 }
 

@@ -40,7 +40,7 @@ export type ClientWorkload = (typeof CLIENT_WORKLOADS)[number];
 export const WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'backup', 'feed'] as const;
 export type WorkloadName = (typeof WORKLOADS)[number];
 
-/** These check that several keys change together, which eviction would break. */
+/** These workloads check that several keys change together, which eviction would break. */
 export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append'];
 
 /** At least one workload must write, and `large` alone sends too few requests. */
@@ -52,12 +52,12 @@ export function clientWorkloads(workloads: readonly WorkloadName[]): readonly Cl
 const EPOCH_MS = 4_000;
 const KEYS = 12;
 const TTL_MS: readonly [number, number] = [800, 2_000];
-/** Longer than a key stays in use, so no client may see it expire. */
+/** A TTL that is longer than a key stays in use, so no client may see the key expire. */
 const LONG_TTL_MS: readonly [number, number] = [8_000, 12_000];
 /** The number of `steady` keys. They cover all shards, and stay in use long enough for snapshots to be sent. */
 const STEADY_KEYS = 48;
 const STEADY_EPOCH_MS = 60_000;
-/** These keys are never replaced, so that large values don't pile up. */
+/** The number of `large` keys. They are never replaced, so that large values don't pile up. */
 const LARGE_KEYS = 3;
 /** Sizes double this many times, so that small and large values are equally common. */
 const LARGE_DOUBLINGS = 8;

@@ -24,9 +24,9 @@ const DAYS = 30;
 
 export interface ClusterAccess {
   readonly serverFlags: readonly string[];
-  /** For `quorate init`. */
+  /** The flags for `quorate init`. */
   readonly commandFlags: readonly string[];
-  /** Users to add before the clients begin. */
+  /** The users to add before the clients start. */
   readonly users: readonly UsersRequest[];
   /** The headers that the harness sends when it requests a node's metrics. */
   readonly httpHeaders: Readonly<Record<string, string>>;

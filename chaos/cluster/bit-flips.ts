@@ -1,7 +1,7 @@
 /**
- * Flips one bit of a node's durable data while the node is down. The last batches are spared, because their loss looks like a
- * crash before their fsync (docs/internals/formats.md, "The last stretch"). So a flip hits only journal batches that the watermark covers,
- * and only the part of a LevelDB log that was there some time before the kill.
+ * Flips one bit of a node's durable data while the node is down. The newest batches are skipped, because losing them is
+ * indistinguishable from a crash before their fsync (docs/internals/formats.md). A flip therefore only hits journal
+ * batches that the watermark covers, or the part of a LevelDB log that already existed some time before the kill.
  */
 import { closeSync, existsSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 
@@ -15,17 +15,17 @@ import {
 } from '../../src/codec/index.js';
 import { pathsIn, sizeOf, storeFolders, storeLogs } from './durable-notes.js';
 
-/** Older batches have mostly been drained, and are never read again. */
+/** How many journal batches are candidates. Older batches have mostly been drained, and are never read again. */
 const NEWEST_BATCHES = 32;
 
-/** A range of a file. */
+/** A byte range in a file. */
 export interface Flippable {
   readonly path: string;
   readonly offset: number;
   readonly bytes: number;
 }
 
-/** Must be called some time before the kill. */
+/** Returns the LevelDB logs with their current sizes. Must be called some time before the kill. */
 export function oldEnoughLogs(data: string): Flippable[] {
   return storeLogs(data).map(wholeFile);
 }
@@ -51,8 +51,8 @@ function journalBatches(data: string): Flippable[] {
 }
 
 /**
- * Flips a bit in the journal, the state, a generation or a checkpoint. Returns what it flipped, or null if there is
- * nothing to flip.
+ * Flips a bit in the journal, the state, a generation or a checkpoint. Returns a description of the flip, or null if
+ * there is nothing to flip.
  */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
   const tables = storeFolders(data).flatMap((folder) => pathsIn(folder, /\.ldb$/));

@@ -16,12 +16,13 @@ export interface ChaosNodeOptions {
   readonly join: readonly Ports[];
   /** The bundled module that is loaded before the program. */
   readonly preload: string;
-  /** The build that it runs. */
+  /** The build that the node runs. */
   readonly program: string;
   /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
   /**
-   * The name of its data directory. This is explicit because another node may still be running at the same position.
+   * The name of the node's data directory. It is explicit because another node may still be running at the same
+   * position.
    */
   readonly folder: string;
 }

@@ -31,7 +31,9 @@ const SHARDS = 16;
 const CALL_MS = 5_000;
 const READY_MS = 60_000;
 const PLAN_MS = 120_000;
-/** Long enough to move all of a node's replicas while other nodes have faults. */
+/**
+ * The timeout for removing a node. It is long enough to move all of the node's replicas while other nodes have faults.
+ */
 const REMOVAL_MS = 300_000;
 /** The delay before restarting a process, as a supervisor would use. */
 const AGAIN_MS = 500;
@@ -54,7 +56,7 @@ const WATERMARK_MS = 500;
 
 /** The configuration that all nodes in a run share. */
 export interface ServerKind {
-  /** The build that they run. */
+  /** The build that the nodes run. */
   readonly program: string;
   /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
@@ -94,7 +96,7 @@ export class ChaosCluster {
     server: ServerKind,
   ): Promise<ChaosCluster> {
     const cluster = new ChaosCluster(sandbox, note, server);
-    // A copy, since a build during the run replaces dist/.
+    // Use a copy, because a build during the run would replace dist/.
     copyFileSync(path.join(sandbox.program, '../../chaos/preload.js'), cluster.preload);
     // Bootstrap nodes get their ids in address order, which here means port order.
     const ports = (await nodePorts(size)).sort((a, b) => a.grpc - b.grpc);
@@ -107,7 +109,7 @@ export class ChaosCluster {
     await startCluster(sandbox, cluster.nodes, SHARDS, server.access.commandFlags);
     await until(async () => (await cluster.look()) !== null, 'the cluster has a coordinator');
     for (const user of server.access.users)
-      await until(async () => (await cluster.ask('users', user)) !== null, `there is a user ${user.name}`);
+      await until(async () => (await cluster.ask('users', user)) !== null, `the user ${user.name} exists`);
     return cluster;
   }
 
@@ -143,7 +145,10 @@ export class ChaosCluster {
     return this.nodes.map(({ logFile }) => logFile);
   }
 
-  /** A node survives an exception in a state machine, and a hand-over repeats a wrong copy, so only the logs show these. */
+  /**
+   * Returns the log lines that report a state machine exception or an incorrect hand-over copy. Nodes recover from
+   * both, so these failures only show up in the logs.
+   */
   machineFailures(): string[] {
     return this.logFiles()
       .filter((file) => existsSync(file))
@@ -164,7 +169,7 @@ export class ChaosCluster {
     return this.folders;
   }
 
-  /** Changes a setting of the whole cluster. */
+  /** Changes a cluster setting. */
   async configure(name: string, value: string): Promise<void> {
     const request = { action: 'set', name, value } as const;
     await until(async () => (await this.ask('config', request)) !== null, `${name} is ${value}`);
@@ -187,7 +192,7 @@ export class ChaosCluster {
     this.stopped.add(place);
     await node.kill(signal);
     if (signal === 'SIGTERM' && node.exitCode !== 0 && !isKnown)
-      this.mishaps.push(`node ${place} was asked to stop, and exited with ${node.end}`);
+      this.mishaps.push(`node ${place} exited with ${node.end} during a graceful shutdown`);
   }
 
   /**
@@ -257,8 +262,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Whether each replica on a node is a voter that has everything it acknowledged. Until then, its shard is one replica
-   * short.
+   * Whether each of a node's replicas is a voter and has all the entries that it acknowledged. Until then, the
+   * replica's shard is short of one replica.
    */
   private async isWhole(place: number): Promise<boolean> {
     const status = await this.askNode(this.node(place), 'status', {}, CALL_MS);
@@ -384,7 +389,7 @@ export class ChaosCluster {
       );
       const found =
         cluster === null || nodes.length < this.size
-          ? ['not every node reports its replicas']
+          ? ["some nodes didn't report their replicas"]
           : find(nodes, cluster.shards);
       if (found.length === 0 || performance.now() > endMs) return found;
       await sleep(LOOK_AGAIN_MS);
@@ -449,7 +454,7 @@ export class ChaosCluster {
     const isDamaged = this.damaged.has(place);
     if (isDamaged && node.exitCode === REFUSED) return this.replace(place);
     if (node.exitCode !== allowed && !(isDamaged && node.hasAborted))
-      throw new Error(`node ${place} ended with ${node.end}`);
+      throw new Error(`node ${place} exited with ${node.end}`);
     node.start();
   }
 

@@ -1,11 +1,12 @@
 /**
- * Records which parts of a node's files would survive a power cut (docs/decisions/0020-hurting-a-shipped-server.md). The node's
- * process keeps these notes beside its data directory (chaos/preload/ailing-disk.ts), and the harness applies them after kill -9.
+ * Records which parts of a node's files would survive a power cut (docs/decisions/0020-hurting-a-shipped-server.md).
+ * The node's process stores these notes next to its data directory (chaos/preload/ailing-disk.ts), and the harness
+ * applies them after kill -9.
  *
- * - `DATA.durable` has each file's length at its last completed fsync. Each file has a line of fixed size, which is updated
- *   with a single write, so a kill never leaves half a line.
- * - `DATA.undo/` has a numbered file for each in-place write that isn't durable yet: "OFFSET PATH\n", then the old bytes. It is
- *   written before the write itself, so undoing a note that a kill cut short changes nothing.
+ * - `DATA.durable` holds each file's length at its last completed fsync. Each file has a fixed-size line that is
+ *   updated with a single write, so a kill never leaves a partial line.
+ * - `DATA.undo/` holds a numbered file for each in-place write that isn't durable yet: "OFFSET PATH\n", followed by the
+ *   old bytes. The note is written before the write itself, so applying a note that a kill truncated changes nothing.
  */
 import {
   closeSync,
@@ -27,7 +28,7 @@ import { assert } from '../../src/base/index.js';
 const LINE_BYTES = 512;
 const STORE_FOLDER = /^(state|entries-\d+)$/;
 const STORE_LOG = /^\d+\.log$/;
-/** After this long the operating system has written a page back without an fsync. */
+/** After this time, the operating system is assumed to have written a page to disk even without an fsync. */
 const WRITE_BACK_MS = 1_000;
 
 export function notesPath(data: string): string {
@@ -112,7 +113,7 @@ export class DurableNotes {
     writeFileSync(`${undoPath(this.data)}/${this.lastOverwrite}`, note);
   }
 
-  /** The file's in-place writes up to number `last` are durable. */
+  /** Marks the file's in-place writes up to number `last` as durable. */
   settleOverwrites(path: string, last: number): void {
     for (const [number, each] of this.overwrites)
       if (number <= last && each.path === path) this.dropOverwrite(number);
@@ -145,7 +146,7 @@ export class DurableNotes {
   }
 
   private write(line: number, text: string): void {
-    assert(text.length < LINE_BYTES, `a path too long for a note: ${text}`);
+    assert(text.length < LINE_BYTES, `the path is too long for a note: ${text}`);
     writeSync(this.file, text.padEnd(LINE_BYTES - 1) + '\n', line * LINE_BYTES);
   }
 }
@@ -163,7 +164,7 @@ export function cutPower(data: string, tear: (bytes: number) => number): Map<str
 
 type Loss = readonly [path: string, bytes: number];
 
-/** Each write is torn separately, so a later one may survive an earlier one. */
+/** Each write is torn separately, so a later write may survive even though an earlier write is lost. */
 function* undoOverwrites(data: string, tear: (bytes: number) => number): Generator<Loss> {
   for (const notePath of pathsIn(undoPath(data), /^\d+$/).reverse()) {
     const note = readFileSync(notePath);

@@ -14,7 +14,7 @@ export const TELL_EVICTIONS: Edit = {
   to: "let removed = 0;\n    if (kind === 'evict') globalThis.noteEvictions(context, count);",
 };
 
-/** A line of a node's notes. */
+/** One line in a node's eviction file. */
 export interface NotedEviction {
   readonly key: string;
   readonly version: number;

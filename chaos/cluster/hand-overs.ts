@@ -1,4 +1,4 @@
-/** Chooses the splits, merges and moved boundaries of a chaos run, and follows their plans. */
+/** Chooses the splits, merges and slot moves of a chaos run, and tracks their plans. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
@@ -11,10 +11,10 @@ import type { ChaosCluster } from './cluster.js';
 export const HAND_OVER_FAULTS = ['split', 'merge', 'move-slots'] as const;
 export type HandOverFault = (typeof HAND_OVER_FAULTS)[number];
 
-/** How often the shard of a queue is chosen. Its lists are the only collections, and the only keys with blocked clients. */
+/** The probability of choosing a shard that holds a queue. Queues are the only keys with blocked clients. */
 const QUEUE_CHANCE = 0.4;
 const LOOK_AGAIN_MS = 50;
-/** A hand-over may have to start over after each fault. */
+/** The timeout is long because a hand-over may have to start over after each fault. */
 const HAND_OVER_MS_MAX = 300_000;
 
 export function isHandOverFault(kind: string): kind is HandOverFault {

@@ -12,7 +12,7 @@ export interface Slowness {
   readonly bytesPerSecond: number;
 }
 
-/** The sender has to wait while more than this is in flight. */
+/** The sender has to wait while more than this many bytes are in flight. */
 const UNDER_WAY_BYTES_MAX = 256 * 1024;
 
 export class Passage {

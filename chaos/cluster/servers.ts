@@ -10,10 +10,12 @@ import type { ChaosOptions } from '../evidence.js';
 
 type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed'>;
 
-/** Per-node limits. The first is far more than the clients write. */
+/** Per-node memory limits. The first is far more than the clients write. */
 const MEMORY_MAX_BYTES = 256 * 1024 * 1024;
 const LITTLE_MEMORY_BYTES = 96 * 1024 * 1024;
-/** Fewer than the keys that are created in a few seconds, even on a busy machine. */
+/**
+ * The item limit for runs with eviction. Clients create more keys than this in a few seconds, even on a busy machine.
+ */
 const FEW_ITEMS = 500;
 
 /** This also bounds the memory of a node's process (chaos/verdict/check-resources.ts). */

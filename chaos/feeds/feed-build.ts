@@ -14,7 +14,7 @@ const DOOR = "void import('../feed-door.js').then((door) => door.openFeedDoor(no
 export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
   const door: Edit = { file: 'roots/server.js', from: START, to: `${DOOR}\n    ${START}` };
   const program = makeEditedBuild(folder, door, ...more);
-  // Loaded here, since an installed package has the harness but not esbuild.
+  // esbuild is loaded lazily, because an installed package includes the harness but not esbuild.
   const { buildSync } = createRequire(import.meta.url)('esbuild') as typeof Esbuild;
   buildSync({
     entryPoints: [path.resolve('chaos/feeds/feed-door.ts')],

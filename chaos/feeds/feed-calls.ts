@@ -12,14 +12,14 @@ export type FeedRequest =
   /** Requests the full state and its position in the feed. */
   | { readonly group: number; readonly from: null };
 
-/** Bytes are in base64. */
+/** An item in a response. Its key and value are Base64-encoded. */
 export interface ToldItem {
   readonly hash: number;
   readonly version: number;
   readonly expiryMs: number;
   readonly key: string;
   readonly type: number;
-  /** For a large collection, the record counts of its trees, as chaos/clients/feed-copy.ts shows them. */
+  /** For a large collection, this holds the record counts of its trees, in the format of chaos/clients/feed-copy.ts. */
   readonly value: string;
 }
 

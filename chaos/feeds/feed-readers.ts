@@ -102,7 +102,7 @@ export class FeedReaderOfShard {
     const { reply } = response;
     try {
       if (reply.kind === 'other_history')
-        throw new FeedViolation('a position of this shard is none, it says');
+        throw new FeedViolation('the node rejected a position from this shard as belonging to another history');
       if (reply.kind === 'unavailable') return 'elsewhere';
       if (reply.kind === 'too_old') return await this.resync();
       const items = new Map(response.items.map((item) => [item.version, item]));
@@ -139,13 +139,15 @@ export class FeedReaders {
   private readonly readers = new Map<number, FeedReaderOfShard>();
 
   constructor(
-    /** The shards that have slots at the moment. */
+    /** The shards that currently own slots. */
     private readonly groups: () => readonly number[],
     private readonly folders: () => readonly string[],
     private readonly prng: Prng,
   ) {}
 
-  /** A shard that a split creates gets a reader, and the reader of a merged shard stops. */
+  /**
+   * Starts a reader for each shard, including shards created by splits. A reader stops when its shard is merged away.
+   */
   async run(isOver: () => boolean): Promise<void> {
     const running = new Map<number, Promise<void>>();
     for (; !isOver(); await sleep(EVERY_MS)) {
@@ -158,7 +160,10 @@ export class FeedReaders {
     await Promise.all(running.values());
   }
 
-  /** Compares the copies of these shards. Violations count for all shards that were ever read. */
+  /**
+   * Compares the copies of the given shards with their replicas. The result includes violations from every shard that
+   * was ever read.
+   */
   async compare(groups: readonly number[]): Promise<FeedFindings> {
     for (const group of groups) await this.readerOf(group).compare();
     const sum = (figure: (reader: FeedReaderOfShard) => number): number =>

@@ -1,6 +1,6 @@
 /**
- * Checks a whole history: key by key, for linearizability and for the order of each connection. "Undecided" counts
- * as a failure, because a check that gives up proves nothing.
+ * Checks a whole history key by key, for linearizability and for the order of each connection's operations. "Undecided"
+ * counts as a failure, because a check that gives up proves nothing.
  */
 import { checkKey } from './check-linearizability.js';
 import { NO_EXPIRY_SLACK, type ExpiryBounds } from './check-key-model.js';

@@ -24,7 +24,7 @@ export interface KeyState {
   readonly latestNs: number;
   /** The current value's version. Null if it is only known to be greater than `floor`. */
   readonly version: number | null;
-  /** The highest version that the key certainly had. */
+  /** The highest version that the key is known to have had. */
   readonly floor: number;
 }
 
@@ -49,7 +49,7 @@ export interface ExpiryBounds {
 
 export const NO_EXPIRY_SLACK: ExpiryBounds = { earlyMs: 0, lateMs: 0 };
 
-/** When a value expires. */
+/** The time window in which a value may expire. */
 interface Lifetime {
   readonly earliestNs: number;
   readonly latestNs: number;
@@ -62,7 +62,7 @@ export function lifetime(o: HistoryLine, bounds: ExpiryBounds): Lifetime {
   const calledMs = o.call_ns / 1e6;
   const earlyMs = typeof early === 'number' ? early : early(calledMs, calledMs + o.ttl_ms);
   const earliestNs = o.call_ns + (o.ttl_ms - earlyMs) * 1e6;
-  // Log time may run slower than true time by a tenth while it is slewed, hence the factor.
+  // Log time may run 10% slower than real time while it is being slewed. The factor of 1.2 allows for that.
   const latestNs = o.return_ns === null ? Infinity : o.return_ns + (o.ttl_ms * 1.2 + bounds.lateMs) * 1e6;
   return { earliestNs, latestNs };
 }
@@ -158,7 +158,7 @@ export function stepKey(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): 
   }
 }
 
-/** `cas` by value or by version, and `cad`. */
+/** Applies a `cas` or `cad`, which compares either the value or the version. */
 function stepCompare(
   state: KeyState,
   o: HistoryLine,

@@ -159,7 +159,7 @@ class KeySearch {
     for (const i of at.open) {
       if (this.isBlocked(i, at.open)) continue;
       if (this.facts.isPlain[i] === 1 && this.facts.isJunk(String(this.ops[i]?.value))) {
-        // Among equivalent writes, the first to return goes first.
+        // Among equivalent writes, place the one that returns first.
         if (plain < 0 || this.returnsBefore(i, plain)) plain = i;
       } else this.placeCertain(at, i, visit);
     }
@@ -256,7 +256,8 @@ class KeySearch {
       for (const i of left) {
         if (this.facts.observes[i] !== 1 || this.isBlocked(i, left)) continue;
         const next = stepKey(state, this.ops[i] as HistoryLine, this.bounds);
-        // The first operation to report the current value's version fixes that version, so placing it is a choice.
+        // The first operation to report the current value's version determines that version. Placing it changes the
+        // state, so it can't be placed eagerly.
         if (next === null || !isSameState(next, state)) continue;
         left = left.filter((j) => j !== i);
         moved = true;

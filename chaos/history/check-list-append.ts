@@ -1,29 +1,33 @@
 /**
- * Checks that a history of transactions on lists is strictly serializable, with the method of Jepsen's Elle.
+ * Checks that a history of transactions on lists is strictly serializable, using the same method as Jepsen's Elle.
  *
- * Transactions only append unique elements and read whole lists. So the longest read of a list gives the order of its
- * appends, and every read says exactly which appends came before it. These facts and real time form a graph of
- * dependencies, and a serial order exists if the graph has no cycle. Time and memory are linear in the size of the history,
- * apart from one sort. Read every list at the end of a run, or the order of its last appends stays unknown.
+ * Transactions only append unique elements and read whole lists. The longest read of a list therefore gives the order
+ * of its appends, and every read shows exactly which appends preceded it. These facts and the real-time order form a
+ * dependency graph, and a serial order exists if the graph has no cycle. Apart from one sort, time and memory are
+ * linear in the size of the history. Read every list at the end of a run, or the order of its last appends stays
+ * unknown.
  */
 import { DependencyGraph, type Dependency } from './dependency-graph.js';
 import type { HistoryStatus } from './history-record.js';
 
 export type ListStep =
-  /** `element` is unique in its list. `length` is the reply of RPUSH, if it is known. */
+  /** `element` is unique in its list. `length` is RPUSH's reply, if known. */
   | { readonly op: 'append'; readonly key: string; readonly element: string; readonly length?: number }
   /** `elements` is ignored unless the transaction's status is `ok`. A missing key is an empty list. */
   | { readonly op: 'read'; readonly key: string; readonly elements: readonly string[] };
 
 export interface ListTransaction {
   readonly steps: readonly ListStep[];
-  /** `fail`: certainly not applied. `unknown`: applied completely at any time after its call, or never. */
+  /** `fail` means definitely not applied. `unknown` means applied in full at any time after the call, or never. */
   readonly status: HistoryStatus;
-  /** For a read that may be stale, subtract its bound. */
+  /** For a stale read, subtract its staleness bound from the call time. */
   readonly callNs: number;
   /** Ignored unless the status is `ok`. */
   readonly returnNs: number | null;
-  /** Indexes of transactions that come before this one if they are `ok`, such as earlier ones in its pipeline. */
+  /**
+   * The indexes of transactions that must precede this one if they are `ok`, such as earlier transactions in its
+   * pipeline.
+   */
   readonly after?: readonly number[];
   /** Shown in explanations, such as "EVAL through n2". */
   readonly label?: string;
@@ -43,7 +47,7 @@ export interface ListAnomaly {
   readonly kind: ListAnomalyKind;
   /** Indexes into the history. */
   readonly transactions: readonly number[];
-  /** Several lines: what is wrong, and then the transactions. */
+  /** A multi-line text that describes the anomaly and lists the transactions involved. */
   readonly explanation: string;
 }
 
@@ -54,14 +58,14 @@ interface Append {
   /** The same transaction's previous append to this list. */
   readonly previous: Append | undefined;
   isLastOfTransaction: boolean;
-  /** Its index in the longest read, or -1. */
+  /** The element's index in the longest read, or -1. */
   position: number;
 }
 
 interface List {
   readonly key: string;
   readonly appends: Map<string, Append>;
-  /** For each transaction that read the list: how many elements it saw, without its own. */
+  /** For each transaction that read the list, the number of elements that it saw, excluding its own appends. */
   readonly lengthsSeen: Map<number, number>;
   longest: readonly string[];
   longestReader: number;
@@ -74,7 +78,7 @@ export function checkListAppend(history: readonly ListTransaction[]): ListAnomal
 
 class ListAppendCheck {
   private readonly lists = new Map<string, List>();
-  /** A transaction with an unknown outcome has committed if anyone saw one of its appends. */
+  /** A transaction with an unknown outcome counts as committed if any read saw one of its appends. */
   private readonly isCommitted: boolean[];
   private readonly graph: DependencyGraph;
 
@@ -136,7 +140,7 @@ class ListAppendCheck {
     if (own.some(({ element }, i) => elements[seen + i] !== element)) {
       return this.anomaly(
         'internal',
-        `T${t} read ${list.key}, and it didn't end with T${t}'s own appends`,
+        `T${t} read ${list.key}, but the list didn't end with T${t}'s own appends`,
         t,
       );
     }
@@ -193,7 +197,7 @@ class ListAppendCheck {
         return this.anomaly('incompatible-order', what, t, reader);
       }
       if (length !== undefined && (position >= 0 ? length !== position + 1 : length <= longest.length)) {
-        const what = `T${t} was told that ${element} is element ${length - 1} of ${key}, but T${reader} read otherwise`;
+        const what = `T${t} got a reply that ${element} is element ${length - 1} of ${key}, but T${reader} read a different order`;
         return this.anomaly('incompatible-order', what, t, reader);
       }
     }
@@ -223,7 +227,7 @@ class ListAppendCheck {
     const writers = longest.map((element) => appends.get(element)!.transaction);
     for (let i = 1; i < writers.length; i++) graph.add(writers[i - 1]!, writers[i]!, ww);
 
-    // Committed appends that nobody saw come after all others, in an unknown order.
+    // Committed appends that no read saw come after all other appends, in an unknown order.
     const unseenWriters = new Set<number>();
     for (const { transaction, position } of appends.values()) {
       if (position < 0 && this.isCommitted[transaction]) unseenWriters.add(transaction);
@@ -234,7 +238,8 @@ class ListAppendCheck {
       graph.add(beforeUnseen, writer, rw);
     }
 
-    // The junction would lead a reader that is also an unseen writer back to itself. Two of those form a cycle.
+    // If a reader is also an unseen writer, the junction would make it depend on itself, so it gets direct edges
+    // instead. Two such readers form a cycle.
     let firstReadingWriter = -1;
     for (const [reader, seen] of lengthsSeen) {
       if (seen > 0) graph.add(writers[seen - 1]!, reader, wr);
@@ -248,7 +253,10 @@ class ListAppendCheck {
     }
   }
 
-  /** Real time is a chain of junctions, one for each reply. A transaction follows the last reply before its call. */
+  /**
+   * Real time is modeled as a chain of junctions, one for each reply. A transaction follows the last reply before its
+   * call.
+   */
   private addTimeDependencies(): void {
     const { graph, history } = this;
     const realTime: Dependency = {
@@ -263,7 +271,7 @@ class ListAppendCheck {
       if (status === 'ok' && returnNs !== null) events.push({ t, atNs: returnNs, isReturn: true });
       for (const earlier of after) if (history[earlier]!.status === 'ok') graph.add(earlier, t, connection);
     }
-    // At equal times calls go first, so such transactions count as concurrent.
+    // Calls sort before returns with the same timestamp, so that such transactions count as concurrent.
     events.sort((a, b) => a.atNs - b.atNs || Number(a.isReturn) - Number(b.isReturn));
     let now = graph.addJunction();
     for (const { t, isReturn } of events) {

@@ -1,8 +1,9 @@
 /**
- * A directed graph of "must come before" between transactions, and the search for a short cycle in it.
+ * A directed graph of ordering dependencies between transactions, with a search for a short cycle.
  *
- * Nodes below `transactionCount` are transactions. The others are junctions: "each of these comes before each of those"
- * takes one junction and a linear number of edges. A path through junctions counts as one dependency.
+ * Nodes with an index below `transactionCount` are transactions. The remaining nodes are junctions. A junction orders
+ * one set of transactions before another set with only a linear number of edges. A path through junctions counts as one
+ * dependency.
  */
 
 /** `why` is a function because only the few edges of a cycle are ever explained. */
@@ -17,7 +18,7 @@ export interface Edge {
   readonly dependency: Dependency;
 }
 
-/** Each search for a shorter cycle may visit the whole graph. */
+/** Limits the searches for a shorter cycle, because each search may visit the whole graph. */
 const SEARCHES_MAX = 16;
 
 export class DependencyGraph {
@@ -36,7 +37,7 @@ export class DependencyGraph {
     if (from !== to) this.edges[from]!.push({ from, to, dependency });
   }
 
-  /** A short cycle (not always the shortest), or null if there is none. */
+  /** Returns a short cycle (not always the shortest), or null if there is none. */
   findCycle(): Edge[] | null {
     let shortest: Edge[] | null = null;
     const starts = this.nodesOfAnyCycle().filter((node) => node < this.transactionCount);
@@ -48,7 +49,7 @@ export class DependencyGraph {
     return shortest;
   }
 
-  /** A depth-first search with its own stack, because paths are as long as the history. */
+  /** A depth-first search. It uses an explicit stack, because a path can be as long as the history. */
   private nodesOfAnyCycle(): number[] {
     const edgesFollowed = new Uint32Array(this.edges.length);
     const isOnPath = new Uint8Array(this.edges.length);

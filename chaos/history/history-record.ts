@@ -11,7 +11,7 @@
  */
 import { assert } from '../../src/base/index.js';
 
-/** `put_if_absent` is SET NX, `put_if_present` SET XX, `cad` compare-and-delete. */
+/** `put_if_absent` is SET NX, `put_if_present` is SET XX, and `cad` is compare-and-delete. */
 export type HistoryOp =
   | 'get'
   | 'put'
@@ -115,9 +115,9 @@ export class History {
   begin(operation: OpenOperation): void {
     assert(
       !this.retired.has(operation.client),
-      `client ${operation.client} goes on after an unknown outcome`,
+      `client ${operation.client} was reused after an unknown outcome`,
     );
-    assert(!this.open.has(operation.client), `client ${operation.client} has two operations open`);
+    assert(!this.open.has(operation.client), `client ${operation.client} has two operations in flight`);
     this.open.add(operation.client);
   }
 
@@ -129,8 +129,8 @@ export class History {
     nowNs: number,
     version?: number,
   ): void {
-    assert(this.open.delete(operation.client), `client ${operation.client} ends what it did not begin`);
-    assert(this.operations.length < this.countMax, `history of more than ${this.countMax} operations`);
+    assert(this.open.delete(operation.client), `client ${operation.client} has no operation in flight`);
+    assert(this.operations.length < this.countMax, `the history exceeds ${this.countMax} operations`);
     if (status === 'unknown') this.retired.add(operation.client);
     if (status === 'ok') this.acknowledged++;
     else if (status === 'fail') this.failed++;

@@ -29,8 +29,8 @@ export function coversState(a: KeyState, b: KeyState, nowNs: number): boolean {
 }
 
 /**
- * Configurations with the same pending operations, grouped by value. Those that cover each other nearly always have the
- * same value.
+ * Configurations with the same pending operations, grouped by value. A configuration nearly always has the same value
+ * as the configurations that it covers.
  */
 type ByValue = Map<string | null, Configuration[]>;
 

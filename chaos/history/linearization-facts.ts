@@ -16,7 +16,7 @@ const COUNTER_OPS: ReadonlySet<HistoryOp> = new Set<HistoryOp>(['get', 'put', 'i
 export const JUNK = '\u0000';
 
 export class KeyFacts {
-  /** Sorted by call time. */
+  /** The relevant operations, sorted by call time. */
   readonly ops: readonly HistoryLine[];
   /** For each operation, the operation on the same connection that must take effect before it, or -1. */
   readonly before: Int32Array;
@@ -38,10 +38,10 @@ export class KeyFacts {
   private readonly caps: Float64Array;
   /** For each operation, the lowest cap among it and all later calls. */
   private readonly capsFrom: Float64Array;
-  /** The operations that still have to see each value: successful reads, and comparisons by value. */
+  /** For each value, the number of successful reads and comparisons that still have to see it. */
   private readonly mentions = new Map<string, number>();
   private readonly writers = new Map<string, number>();
-  /** Successful reads that haven't been called yet. */
+  /** For each value, the number of successful reads that haven't been called yet. */
   private readonly readsAhead = new Map<string, number>();
   private called = 0;
 

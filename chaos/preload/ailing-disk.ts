@@ -182,7 +182,7 @@ export class AilingDisk {
   /** Hangs until the power cut. If the power cut never comes, the write fails so that it isn't considered durable. */
   private hold(failed: (error: Error) => void): void {
     if (this.ailments().holdsSyncs) setTimeout(() => this.hold(failed), HELD_LOOK_MS);
-    else failed(Object.assign(new Error('EIO: the fsync never came about'), { code: 'EIO' }));
+    else failed(Object.assign(new Error('EIO: the fsync never completed'), { code: 'EIO' }));
   }
 
   private isOurs(path: string): boolean {

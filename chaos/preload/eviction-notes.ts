@@ -13,7 +13,7 @@ import type { ShardState } from '../../src/kv/state/shard-state.js';
 import { toldValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 
-/** The command's context, whose state is the whole state of the shard at run time. */
+/** The eviction command's context. At run time, `state` is the shard's full state. */
 export interface EvictingCommand {
   readonly reader: ByteReader;
   readonly state: ShardState;
@@ -23,7 +23,7 @@ export function evictionNotes(data: string): (run: EvictingCommand, count: numbe
   const item = new Item();
   return ({ reader, state }, count) => {
     const names = new ByteReader(reader.buffer, reader.position, reader.end);
-    // Every process of this machine reads the same monotonic clock.
+    // All processes on this machine share the same monotonic clock.
     const atNs = String(process.hrtime.bigint());
     let lines = '\n';
     for (let left = count; left > 0; left--) {

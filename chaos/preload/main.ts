@@ -20,14 +20,14 @@ const [, program = ''] = process.argv;
 const { CHAOS_DATA: data, CHAOS_ADDRESS: address } = process.env;
 if (data === undefined || address === undefined)
   throw new Error(
-    'CHAOS_DATA has to name the data directory of the server, CHAOS_ADDRESS what it calls from',
+    'set CHAOS_DATA to the data directory, and CHAOS_ADDRESS to the source address for outgoing connections',
   );
 
 let ailments = readAilments(data);
 setInterval(() => (ailments = readAilments(data)), LOOK_MS).unref();
 
 const disk = new AilingDisk(data, new DurableNotes(data), () => ailments);
-// This must be the same copy that the program will load.
+// This must be the same copy of classic-level that the program will load.
 const { ClassicLevel } = createRequire(program)('classic-level') as { ClassicLevel: { prototype: Level } };
 disk.hurtStores(ClassicLevel.prototype);
 disk.hurtFiles(fs);

@@ -24,7 +24,7 @@ export interface KillTally {
   /** The number of kills that left a partly written checkpoint. */
   readonly during: number;
   readonly acknowledged: number;
-  /** The number of checkpoint files found after kills, complete or not. */
+  /** The number of complete checkpoint files found after kills. */
   readonly files: number;
 }
 
@@ -75,13 +75,13 @@ class Writer {
       const found = values[i];
       if (!allowed.includes(found as string | null)) {
         const shown = typeof found === 'string' ? found.slice(0, 20) : JSON.stringify(found);
-        throw new Error(`${key}: acknowledged was ${String(this.acked.get(key))}, found ${shown}`);
+        throw new Error(`${key}: the last acknowledged value was ${String(this.acked.get(key))}, but found ${shown}`);
       }
       if (typeof found === 'string') this.acked.set(key, Number(found.slice(0, found.indexOf(' '))));
     });
     const count = Number(await client.call('GET', `c${this.id}`));
     if (count !== this.counted && !(this.countOpen && count === this.counted + 1))
-      throw new Error(`c${this.id}: counted ${this.counted}, found ${count}`);
+      throw new Error(`c${this.id}: expected ${this.counted}, but found ${count}`);
     this.counted = count;
     this.countOpen = false;
     this.open = null;
@@ -97,7 +97,7 @@ function expectReply(reply: unknown, wanted: string | number): void {
   throw new WrongReply(`expected ${wanted}, got ${JSON.stringify(reply)}`);
 }
 
-/** A number and bytes that don't compress well. */
+/** Returns a value that starts with the number, padded with bytes that don't compress well. */
 function valueOf(number: number): string {
   let text = `${number} `;
   let state = number;
@@ -136,7 +136,7 @@ export async function killDuringCheckpoints(
   });
   for (let round = 1; round <= rounds; round++) {
     node.start();
-    await until(() => isReady(node), `the node is ready, round ${round}`, 40_000);
+    await until(() => isReady(node), `the node is ready in round ${round}`, 40_000);
     const clients = await Promise.all(writers.map(() => RespClient.connect(node.resp)));
     await Promise.all(writers.map((writer, i) => writer.verify(clients[i] as RespClient)));
     const before = tally(0).acknowledged;
@@ -156,11 +156,11 @@ export async function killDuringCheckpoints(
   }
   // Start the node one last time, verify everything again, and check that its log reports no corrupt file or record.
   node.start();
-  await until(() => isReady(node), 'the node is ready in the end', 40_000);
+  await until(() => isReady(node), 'the node is ready after the last kill', 40_000);
   const client = await RespClient.connect(node.resp);
   for (const writer of writers) await writer.verify(client);
   client.close();
   const said = /"(checkpoint is corrupt[^"]*|replica is suspect[^"]*|corrupt log records)"/.exec(node.log());
-  if (said !== null) throw new Error(`a kill must damage nothing, but a start said: ${said[1]}`);
+  if (said !== null) throw new Error(`a kill must not corrupt any data, but the node logged: ${said[1]}`);
   return tally(rounds);
 }

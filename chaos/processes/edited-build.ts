@@ -5,7 +5,7 @@ import path from 'node:path';
 /** `file` is relative to `src`. */
 export interface Edit {
   readonly file: string;
-  /** Must occur exactly once in the file. */
+  /** The text to replace, which must occur exactly once in the file. */
   readonly from: string;
   readonly to: string;
 }
@@ -31,6 +31,6 @@ function apply(edit: Edit, built: string): void {
 /** Returns the file's edited text. Throws unless the text to replace occurs exactly once. */
 export function edited({ file, from, to }: Edit, built = 'dist/src'): string {
   const text = readFileSync(path.join(built, file), 'utf8');
-  if (text.split(from).length !== 2) throw new Error(`${file} does not have exactly once: ${from}`);
+  if (text.split(from).length !== 2) throw new Error(`${file} must contain this text exactly once: ${from}`);
   return text.replace(from, () => to);
 }

@@ -1,6 +1,6 @@
 /** Pure functions that extract values from Prometheus text output. */
 
-/** The sum over all label sets of a metric; null when the page doesn't have it. */
+/** Returns a metric's sum over all label sets, or null if the page doesn't contain the metric. */
 export function sumOfMetric(page: string, name: string): number | null {
   let sum: number | null = null;
   for (const line of page.split('\n')) {

@@ -20,7 +20,7 @@ export interface Ports {
   readonly grpc: number;
   readonly peer: number;
   readonly resp: number;
-  /** RESP for clients of Redis Cluster. */
+  /** The RESP port for Redis Cluster clients. */
   readonly moved: number;
   readonly http: number;
 }
@@ -71,7 +71,7 @@ export class Running {
     await until(
       () => {
         if (this.out.includes(words)) return true;
-        if (this.isEnded) throw new Error(`ended without printing "${words}":\n${this.out}${this.err}`);
+        if (this.isEnded) throw new Error(`the process exited without printing "${words}":\n${this.out}${this.err}`);
         return false;
       },
       `"${words}" is printed`,
@@ -131,15 +131,15 @@ export class Sandbox {
     this.isClosed = true;
     for (const pid of this.pids) if (isAlive(pid)) process.kill(pid, 'SIGKILL');
     for (const running of this.running) await running.kill();
-    await until(() => !this.pids.some(isAlive), 'processes end');
+    await until(() => !this.pids.some(isAlive), 'all processes have exited');
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
 
-/** One node of a cluster that a test starts, kills and starts again. */
+/** A cluster node that a test can start, kill and restart. */
 export class ServerNode {
   running: Running | null = null;
-  /** The build that it is started with. */
+  /** The build that the node runs. */
   program: string;
   /** A wrapper command that launches the node. */
   wrap: readonly string[] = [];
@@ -243,7 +243,7 @@ export function saysReady(node: ServerNode): Promise<boolean> {
 export function isReady(node: ServerNode): Promise<boolean> {
   if (node.running?.isEnded !== true) return saysReady(node);
   const last = node.log().trimEnd().split('\n').at(-1) ?? '';
-  throw new Error(`node ${node.number} has ended: ${last}`);
+  throw new Error(`node ${node.number} has exited: ${last}`);
 }
 
 /** Waits until the node is ready. On failure, reports the node's last output and whether it is running. */
@@ -252,7 +252,7 @@ export async function untilReady(node: ServerNode, what: string): Promise<void> 
     await until(() => isReady(node), what);
   } catch (error) {
     const last = node.log().trimEnd().split('\n').slice(-5).join('\n');
-    throw new Error(`${String(error)}; its last lines:\n${last}`, { cause: error });
+    throw new Error(`${String(error)}; the node's last log lines:\n${last}`, { cause: error });
   }
 }
 
@@ -268,7 +268,7 @@ export async function startCluster(
   const { ports } = nodes[0] ?? {};
   await until(() => answersHttp(`http://127.0.0.1:${ports?.http}/healthz`), 'the first node listens');
   const { code, err } = await sandbox.run(...init, ...initFlags);
-  if (code !== 0) throw new Error(`init ended with ${code}: ${err}`);
+  if (code !== 0) throw new Error(`quorate init exited with code ${code}: ${err}`);
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
 }
 
@@ -292,7 +292,7 @@ export async function until(
     const askedMs = performance.now();
     if (await condition()) return;
     const waitedMs = performance.now() - beganMs;
-    if (waitedMs > timeoutMs) throw new Error(`within ${timeoutMs} ms not: ${what}`);
+    if (waitedMs > timeoutMs) throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}`);
     // A condition that starts a process would keep a core busy, so poll it less often as the wait gets longer.
     const backoffMs = Math.min(3 * (performance.now() - askedMs), waitedMs / 4, POLL_MS_MAX);
     await new Promise((resolve) => setTimeout(resolve, Math.max(POLL_MS_MIN, backoffMs)));

@@ -5,7 +5,7 @@ import type { Reign } from './story.js';
 
 export interface ReportedFault extends Span {
   readonly kind: string;
-  /** 0 for a cluster-wide fault. */
+  /** The affected node's position, or 0 for a cluster-wide fault. */
   readonly node: number;
 }
 

@@ -8,7 +8,7 @@ import type { Look } from '../watch.js';
 import type { Span } from './outages.js';
 
 export interface Reign extends Span {
-  /** 0 if no leader was known or no node responded. */
+  /** The leader, or 0 if no leader was known or no node responded. */
   readonly node: number;
 }
 
@@ -18,7 +18,7 @@ export interface PlanSpan extends Span {
   /** The affected node, or 0 if there is none. */
   readonly node: number;
   readonly state: string;
-  /** The shards that it moves, or the source and the target of its slots. */
+  /** The shards that the plan moves, or the source and target shards of a hand-over. */
   readonly shards: readonly number[];
 }
 
@@ -72,8 +72,8 @@ export function isEnded({ state }: { readonly state: string }): boolean {
 }
 
 /**
- * The plans, each from when it was first seen until it was first seen finished. A plan that started and finished
- * between two samples gets the duration that the coordinator reports.
+ * Returns the plans, each spanning from the first sample that shows it to the first sample that shows it as finished. A
+ * plan that started and finished between two samples gets the duration that the coordinator reports.
  */
 export function plansOf(looks: readonly Look[]): PlanSpan[] {
   const spans = new Map<number, PlanSpan>();

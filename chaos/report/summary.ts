@@ -9,7 +9,7 @@ const SHARDS_SHOWN = 3;
 
 export function summaryOf(report: Report): string[] {
   const { seconds, faults, ranges, checks } = report;
-  const sum = (name: 'acknowledged' | 'refused' | 'unknown'): string =>
+  const sum = (name: 'acknowledged' | 'rejected' | 'unknown'): string =>
     seconds.reduce((total, second) => total + second[name], 0).toLocaleString('en');
   const silent = seconds.filter(({ acknowledged }) => acknowledged === 0).length;
   const worst = ranges
@@ -24,7 +24,7 @@ export function summaryOf(report: Report): string[] {
       : `FAILED: ${failed.map(({ name }) => name).join(', ')}`,
     '',
     `run         seed ${report.seed}, ${report.nodes} nodes, ${seconds.length} s`,
-    `operations  ${sum('acknowledged')} acknowledged, ${sum('refused')} refused, ${sum('unknown')} of unknown outcome`,
+    `operations  ${sum('acknowledged')} acknowledged, ${sum('rejected')} rejected, ${sum('unknown')} with an unknown outcome`,
     `available   operations were acknowledged in ${seconds.length - silent} of ${seconds.length} seconds; ` +
       `shards accepted writes ${shareOf(report)} % of the time`,
     ...worst.map((longest, i) => `${i === 0 ? 'no writes  ' : '           '} ${pauseOf(longest, faults)}`),
@@ -61,7 +61,7 @@ function shareOf({ ranges, durationMs }: Report): string {
   return (100 * (1 - lostMs / (durationMs * ranges.length))).toFixed(1);
 }
 
-/** Covers every slot range. */
+/** Lists the longest outage of every slot range. */
 export function pausesOf({ ranges, faults }: Report): string[] {
   return [
     'longest time without an acknowledged write, and the faults that were active:',
@@ -73,7 +73,7 @@ function pauseOf(longest: Outage, faults: readonly ReportedFault[]): string {
   const on = during(faults, longest).map(nameOf);
   const { shard, hurt, replicas } = longest;
   const words = [
-    `shard ${shard}: ${(lengthOf(longest) / 1000).toFixed(1)} s from ${clockOf(longest.fromMs)} on`,
+    `shard ${shard}: ${(lengthOf(longest) / 1000).toFixed(1)} s starting at ${clockOf(longest.fromMs)}`,
     hurt > 0 ? `${hurt} of its ${replicas} replicas affected` : 'none of its replicas affected',
   ];
   return on.length === 0 ? words.join(', ') : `${words.join(', ')} (${on.join(', ')})`;

@@ -73,7 +73,7 @@ export class OutsideFaults {
     const { cluster } = this.stage;
     const shard = prng.pick(shardsWithSlots(seen.shards));
     const [group, holders] = [shard.id, shard.replicas.map(({ node }) => node)];
-    if (kind === 'disconnect') return cluster.disconnect() > 0 ? 0 : "no client uses Redis' protocol";
+    if (kind === 'disconnect') return cluster.disconnect() > 0 ? 0 : 'no client uses the Redis protocol';
     if (kind === 'transfer') {
       const answer = await cluster.ask('transfer', { group, node: 0, forwarded: false });
       return answer === null ? cluster.lastFailure : shard.leader;
@@ -89,7 +89,7 @@ export class OutsideFaults {
     if (kind === 'split') return this.splitAndMerge(shard);
     const well = members.filter(({ state }) => state === 'up').map(({ id }) => id);
     const spare = well.filter((id) => !holders.includes(id));
-    if (spare.length === 0) return 'there are no more nodes than replicas of a shard';
+    if (spare.length === 0) return 'every node already has a replica of the shard';
     if (kind === 'membership') return this.drainAndReturn(prng.pick(well));
     return this.moveAndReturn(group, prng.pick(holders), prng.pick(spare));
   }

@@ -1,6 +1,6 @@
 /**
- * A chaos run against an existing cluster that its operator has marked for chaos testing. Covers the options, the run
- * itself, and the cleanup.
+ * A chaos run against an existing cluster whose operator has allowed chaos testing. This file contains the options, the
+ * run itself, and the cleanup.
  */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
@@ -180,7 +180,7 @@ class RunOnRunning {
         new ImpatientReader(floor, tagsOf(ranges), prng.stream(`reader ${i}`), i).run(),
       ),
     ].map((client) => attempts.run('a client', client));
-    const playing = attempts.run('playing faults', this.faults.run(kinds, prng.stream('faults')));
+    const playing = attempts.run('injecting faults', this.faults.run(kinds, prng.stream('faults')));
     if (kinds.length === 0)
       note(`clients are running for ${seconds} s: inject your faults, and repair them before the end`);
 
@@ -202,7 +202,7 @@ class RunOnRunning {
 
     note('waiting for the cluster to settle, then running the final reads');
     const last = await this.look('settling', () => this.atRest(first));
-    const lastReads = await this.look('the last reads', () => readLastly(floor, () => this.members()));
+    const lastReads = await this.look('running the final reads', () => readLastly(floor, () => this.members()));
     const told = await this.look('catching up with the watch', () => watcher.finish());
     const events = told?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
     return {
@@ -243,12 +243,12 @@ class RunOnRunning {
     return this.isInterrupted ? null : this.attempts.run(what, work(), LOOK_MS);
   }
 
-  /** If an administrator removes the mark, the run ends as it does on Ctrl-C. */
+  /** If an administrator turns off `chaos.allowed`, the run ends as it does on Ctrl-C. */
   private async untilOver(): Promise<void> {
     while (this.nowMs() < this.options.seconds * 1000 && !this.isInterrupted) {
       await sleep(LOOK_AGAIN_MS);
       if ((await this.cluster.setting('chaos.allowed')) !== 'off') continue;
-      note('the cluster is not marked any more: undoing the faults and deleting the keys');
+      note('chaos.allowed was turned off: undoing the faults and deleting the keys');
       this.isInterrupted = true;
     }
     this.isOver = true;
@@ -274,7 +274,7 @@ class RunOnRunning {
     const open = members.filter((_, i) => tried[i]?.status === 'fulfilled');
     if (open.length === 0)
       this.unchecked.push(
-        "Redis' protocol and transactions: no node accepts a Redis connection from the harness",
+        'Redis protocol and transactions: no node accepts a Redis connection from the harness',
       );
     return open.map(({ addresses }) => addresses.resp);
   }

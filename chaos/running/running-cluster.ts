@@ -116,7 +116,7 @@ export class RunningCluster {
     const reply = await Promise.race([greeting, sleep(CALL_MS, null, { ref: false })]);
     if (typeof reply !== 'string') {
       connecting.then((client) => client.close()).catch(() => undefined);
-      throw new Error(`${address} rejected the login of the harness`);
+      throw new Error(`${address} rejected the harness's login`);
     }
     const client = await connecting;
     this.connections.add(client);

@@ -3,7 +3,7 @@ import { checkListAppend, type ListTransaction } from '../history/check-list-app
 import type { Check } from './check.js';
 
 export const LIST_KEYS = 'append:list:';
-/** Strings in which a space follows each element. */
+/** The prefix of string keys, in which each element is followed by a space. */
 export const TEXT_KEYS = 'append:text:';
 
 export interface AppendFindings {
@@ -28,7 +28,7 @@ export function checkAppends({ history }: Pick<AppendFindings, 'history'>): Chec
   const anomaly = checkListAppend(history);
   return {
     name: 'serializable',
-    holds: `${count('ok')} acknowledged transactions, ${count('fail')} that failed and ${count('unknown')} of unknown outcome have a serial order that agrees with real time`,
+    holds: `${count('ok')} acknowledged transactions have a serial order that is consistent with real time (${count('fail')} others failed, and ${count('unknown')} have an unknown outcome)`,
     problems: anomaly === null ? [] : [anomaly.explanation],
   };
 }

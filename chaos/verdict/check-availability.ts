@@ -35,7 +35,7 @@ export function checkAvailability(ranges: readonly Omit<RangeReport, 'longest' |
       .filter((outage) => lengthOf(outage) > AWAY_MS_MAX)
       .map((outage) => {
         const [seconds, fromSeconds] = [lengthOf(outage), outage.fromMs].map((ms) => Math.round(ms / 1000));
-        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s from ${fromSeconds} s on, with ${outage.hurt} of its ${outage.replicas} replicas affected`;
+        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s starting at ${fromSeconds} s, with ${outage.hurt} of its ${outage.replicas} replicas affected`;
       }),
   );
   return {

@@ -19,7 +19,7 @@ export interface RestoredCut {
   /** The cut was taken between these times. */
   readonly callNs: number;
   readonly returnNs: number;
-  /** Strings and lists. */
+  /** The restored strings and lists, by key. */
   readonly values: ReadonlyMap<string, string | readonly string[]>;
   /** If false, `values` only has the keys of the `bank`, `append` and `transaction` workloads. */
   readonly isComplete: boolean;
@@ -27,7 +27,7 @@ export interface RestoredCut {
 
 export interface BackupFindings {
   readonly made: number;
-  /** Runs of `backup create` that were killed, or gave up. */
+  /** The number of `backup create` runs that were killed or failed. */
   readonly unfinished: number;
   /** The number of cuts in the archive. */
   readonly cuts: number;
@@ -78,13 +78,13 @@ export function checkBackups(
     const failure = checkHistory({
       operations: [...history, ...complete.map((cut, i) => readOf(key, cut, i))],
     });
-    if (failure !== null) problems.push(`key ${key} as it was restored: ${failure.what}\n${failure.lines}`);
+    if (failure !== null) problems.push(`restored key ${key}: ${failure.what}\n${failure.lines}`);
   }
   return {
     name: 'backups',
     holds:
       `all ${made} backups (${unfinished} more were not finished) and ${restored.length - made} of the archive's ${cuts} cuts were restored, ` +
-      `and each is a consistent point in time; in ${complete.length} of them, ${compared} more keys fit their histories`,
+      `and each is a consistent point in time; in ${complete.length} of them, ${compared} more keys match their histories`,
     problems: firstFew(problems),
   };
 }
@@ -109,7 +109,7 @@ function readAllOf(
   return { steps, status: 'ok', callNs, returnNs, label: name };
 }
 
-/** The history's real clients have positive numbers. */
+/** Uses negative client numbers, because the history's real clients have positive numbers. */
 function readOf(key: string, { callNs, returnNs, values }: RestoredCut, number: number): RecordedOperation {
   const client = -1 - number;
   return {

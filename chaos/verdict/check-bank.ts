@@ -16,7 +16,9 @@ export interface Branch {
   readonly purses: readonly string[];
 }
 
-/** Nothing moves between branches. So while a shard is down, the branches without keys there keep working. */
+/**
+ * Nothing moves between branches, so while a shard is down, the branches that have no keys in that shard keep working.
+ */
 export const BRANCHES: readonly Branch[] = Array.from({ length: 6 }, (_, branch) => ({
   accounts: Array.from({ length: ACCOUNTS }, (__, i) => `bank:account:${branch}:${i}`),
   purses: COINS.map((__, i) => `${PURSE_KEYS}${branch}:${i}`),
@@ -27,7 +29,7 @@ export interface Audit {
   readonly name: string;
   /** Null for an account that is missing. */
   readonly balances: readonly (number | null)[];
-  /** The coins of all purses; null if they were not read. */
+  /** The coins in all purses, or null if the audit didn't read them. */
   readonly coins: readonly string[] | null;
 }
 

@@ -9,26 +9,26 @@ import type { Evidence } from '../evidence.js';
 import type { Check } from './check.js';
 
 const PER_SECOND_MIN = 100;
-/** The minimum for each workload. */
+/** The minimum rate for each workload, in operations per second. */
 const SHARE_MIN = 5;
-/** The minimum for large values, which are requested rarely. */
+/** The minimum rate for large values, which are requested rarely. */
 const LARGE_SHARE_MIN = 0.05;
 
-/** Per second. */
+/** The minimum rates of near cache hits, watch events and job deliveries, per second. */
 const NEAR_HITS_MIN = 10;
 const WATCH_EVENTS_MIN = 1;
 const DELIVERIES_MIN = 1;
-/** The minimum for each kind of request in the `bank` and `append` workloads. */
+/** The minimum rate for each kind of request in the `bank` and `append` workloads. */
 const TRANSACTIONS_MIN = 1 / 30;
 
 export interface WatchedCounts {
   /** Near cache hits that relied on the watch. Null if the run has no near caches. */
   readonly nearHits: number | null;
-  /** Excludes `resync` events. */
+  /** The number of watch events, excluding `resync` events. */
   readonly events: number;
   /** Jobs that were delivered, for each kind of queue. */
   readonly deliveries?: readonly number[];
-  /** Acknowledged requests of the workloads `bank` and `append`, by kind. */
+  /** Acknowledged requests of the `bank` and `append` workloads, by kind. */
   readonly transactions?: readonly (readonly [string, number])[];
 }
 
@@ -74,7 +74,7 @@ export function checkEnough(
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
   const problems = [...rates]
     .filter(([name, rate]) => rate < (name === 'large' ? LARGE_SHARE_MIN : SHARE_MIN))
-    .map(([name, rate]) => `only ${rate.toFixed(1)} operations a second of "${name}" were acknowledged`);
+    .map(([name, rate]) => `the "${name}" workload had only ${rate.toFixed(1)} acknowledged operations per second`);
   if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
     problems.push(`only ${nearHits} near hits relied on the watch`);
   if (events < (WATCH_EVENTS_MIN * durationMs) / 1000)
@@ -86,11 +86,11 @@ export function checkEnough(
       problems.push(`only ${count} requests of "${kind}" were acknowledged`);
   if (perSecond < PER_SECOND_MIN)
     problems.unshift(
-      `only ${perSecond} operations a second were acknowledged: below ${PER_SECOND_MIN} a run proves nothing`,
+      `only ${perSecond} operations per second were acknowledged; a meaningful run needs at least ${PER_SECOND_MIN}`,
     );
   return {
     name: 'enough',
-    holds: `${perSecond} operations a second were acknowledged, including some from each workload`,
+    holds: `${perSecond} operations per second were acknowledged, including some from each workload`,
     problems,
   };
 }

@@ -10,7 +10,7 @@ export function checkFeeds(found: FeedFindings): Check {
   return {
     name: 'feeds',
     holds:
-      `${events} events came in order, without a gap, across ${moves} changes of node; ${resyncs} times a reader fell ` +
+      `${events} events arrived in order and without gaps, across ${moves} node switches; ${resyncs} times, a reader fell ` +
       `behind and reloaded the full state; the copies match ${compared} replicas`,
     problems: firstFew(problems),
   };

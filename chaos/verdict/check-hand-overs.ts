@@ -1,5 +1,5 @@
 /**
- * Checks that some hand-overs completed. Splits, merges and boundary moves may be aborted, but a run that aborts all of
+ * Checks that some hand-overs completed. Splits, merges and slot moves may be aborted, but a run that aborts all of
  * them hasn't tested them.
  */
 import { isHandOverFault } from '../cluster/hand-overs.js';
@@ -8,7 +8,10 @@ import { hurtsNode, type ReportedFault } from '../report/reported-outages.js';
 import type { PlanSpan } from '../report/story.js';
 import type { Check } from './check.js';
 
-/** The harness aborts some plans itself, so fewer than this may all be aborted by chance. */
+/**
+ * The harness aborts some plans itself, so if a run has only this many hand-overs, all of them may be aborted by
+ * chance.
+ */
 const ABORTED_MAX = 5;
 
 export function checkHandOvers(plans: readonly PlanSpan[], faults: readonly ReportedFault[]): Check {

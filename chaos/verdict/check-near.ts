@@ -6,7 +6,7 @@ import { MAX_STALE_MS, type NearFindings } from '../clients/near-clients.js';
 import { firstFew, type Check } from './check.js';
 
 export function checkNear({ writes, reads }: NearFindings): Check {
-  /** By key and count, when a change to a higher count was first acknowledged. */
+  /** For each key and count, the time when a change to a higher count was first acknowledged. */
   const replacedMs = new Map<string, number[]>();
   for (const { key, count, returnMs } of writes) {
     const times = replacedMs.get(key) ?? [];
@@ -27,7 +27,7 @@ export function checkNear({ writes, reads }: NearFindings): Check {
     oldestMs = Math.max(oldestMs, ageMs);
     if (ageMs > MAX_STALE_MS)
       problems.push(
-        `${key} was read as ${count} after ${Math.round(callMs)} ms, ${Math.round(ageMs)} ms after it had been replaced`,
+        `a read of ${key} at ${Math.round(callMs)} ms returned ${count}, which had been replaced ${Math.round(ageMs)} ms earlier`,
       );
   }
   const hits = reads.filter(({ reliesOnWatch }) => reliesOnWatch).length;

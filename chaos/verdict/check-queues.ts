@@ -1,5 +1,5 @@
 /**
- * The workload `queue`: each acknowledged job is delivered as docs/guides/queues.md promises.
+ * Checks the `queue` workload. Each acknowledged job must be delivered as docs/guides/queues.md guarantees.
  *
  * | kind | taken with | guarantee |
  * |---|---|---|
@@ -20,22 +20,25 @@ export interface Push {
   readonly returnNs: number;
 }
 
-/** What the clients of one kind of queue saw. Jobs are named by their ids. */
+/** What the clients of one kind of queue observed. Jobs are identified by their IDs. */
 export interface QueueFindings {
   readonly kind: QueueKind;
   readonly pushes: Map<string, Push>;
   readonly delivered: string[];
-  /** Blocking commands whose connection broke before the reply. */
+  /** The number of blocking commands whose connection broke before the reply. */
   interruptedTakes: number;
   /** Errors from blocking commands, which should wait out any outage, and unexpected errors from pushes. */
   readonly errors: string[];
   /** The jobs that are still in the queues at the end. */
   waiting: readonly string[];
-  /** Each list that jobs were moved to, oldest job first. */
+  /** The contents of each destination list, oldest job first. */
   destinations: readonly (readonly string[])[];
 }
 
-/** Every place where a job has ended up. A moved job counts in its destination, whether or not its reply arrived. */
+/**
+ * Lists each job once for every place where it ended up. A moved job counts in its destination, whether or not the
+ * reply arrived.
+ */
 function accountedFor({ kind, delivered, waiting, destinations }: QueueFindings): string[] {
   return [...(kind === 'moved' ? destinations.flat() : delivered), ...waiting];
 }
@@ -74,10 +77,10 @@ function problemsOf(found: QueueFindings): string[] {
   for (const id of new Set([...present, ...delivered])) {
     const status = pushes.get(id)?.status;
     if (status === undefined) problems.push(`${id} was never pushed`);
-    if (status === 'fail') problems.push(`${id} was refused, and was queued anyway`);
+    if (status === 'fail') problems.push(`${id} was rejected, but was queued anyway`);
   }
   const missing = missingJobs(found);
-  if (kind !== 'popped') problems.push(...missing.map((id) => `${id} was acknowledged, and is lost`));
+  if (kind !== 'popped') problems.push(...missing.map((id) => `${id} was acknowledged, but is lost`));
   else if (missing.length > interruptedTakes)
     problems.push(
       `${missing.length} jobs are lost, such as ${missing[0]}, but only ${interruptedTakes} pops were interrupted`,
@@ -89,7 +92,7 @@ function problemsOf(found: QueueFindings): string[] {
   if (kind === 'moved') {
     const moved = new Set(found.destinations.flat());
     for (const id of delivered)
-      if (!moved.has(id)) problems.push(`${id} was moved, and is not in its destination`);
+      if (!moved.has(id)) problems.push(`${id} was moved, but is not in its destination`);
   }
   return [...problems, ...orderProblems(found)];
 }
@@ -103,9 +106,9 @@ export function checkQueues(findings: readonly QueueFindings[]): Check {
   return {
     name: 'queues',
     holds:
-      `${acknowledged} acknowledged jobs were delivered or kept as promised: ` +
-      `${sum((found) => repeatedIn(accountedFor(found)).length)} came twice with redelivery, ` +
-      `and ${sum((found) => missingJobs(found).length)} were lost with their consumer's node without it`,
+      `${acknowledged} acknowledged jobs met their delivery guarantees: ` +
+      `with redelivery, ${sum((found) => repeatedIn(accountedFor(found)).length)} were delivered twice; ` +
+      `without it, ${sum((found) => missingJobs(found).length)} were lost when their consumer's node failed`,
     problems: firstFew(findings.flatMap(problemsOf)),
   };
 }

@@ -22,18 +22,18 @@ export function checkSets(
     const count = found.get(member) ?? null;
     if (status === 'ok') acknowledged++;
     if (status === 'ok' && count === null && !evicted.has(member))
-      problems.push(`${member} was acknowledged, and is missing`);
+      problems.push(`${member} was acknowledged, but is missing`);
     if (status === 'fail' && count !== null) problems.push(`${member} was rejected, but is present`);
   }
   for (const [member, count] of found) {
     if (!added.has(member)) problems.push(`${member} is present, but was never added`);
-    else if (count !== '1') problems.push(`${member} was added once, and counts ${count}`);
+    else if (count !== '1') problems.push(`${member} was added once, but its count is ${count}`);
   }
   return {
     name: 'sets',
     holds:
-      `all ${acknowledged} acknowledged members are there${evicted.size > 0 ? ' or were evicted' : ''}, ` +
-      'each once, and none that was never added',
+      `all ${acknowledged} acknowledged members exist${evicted.size > 0 ? ' or were evicted' : ''}, ` +
+      'each exactly once, and there are no unexpected members',
     problems: firstFew(problems),
   };
 }

@@ -8,14 +8,14 @@ import type { Check } from './check.js';
 /** The rule for all keys. Each shard only has enough memory for a few keys. */
 export const TIER_RULE = 'max-memory=8kb max-disk=16gb';
 
-/** `pages` are the nodes' final metrics, which count from each node's last start. */
+/** `pages` are the nodes' final metrics. Their counters start at each node's last restart. */
 export function checkTier(pages: readonly string[]): Check {
   const sum = (name: string): number =>
     pages.reduce((total, page) => total + (sumOfMetric(page, `quorate_cold_${name}`) ?? 0), 0);
   const [items, hits, promoted] = [sum('items'), sum('hits_total'), sum('promoted_total')];
   return {
     name: 'tier',
-    holds: `the nodes have ${items} items on disk; since their last starts ${hits} reads were served from disk, and ${promoted} items moved back into memory`,
+    holds: `the nodes have ${items} items on disk; since their last restart, ${hits} reads were served from disk and ${promoted} items moved back into memory`,
     problems: [
       ...(items === 0 ? ['no item is on disk'] : []),
       ...(hits === 0 ? ['no read found its key on disk'] : []),

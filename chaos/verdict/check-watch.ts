@@ -7,7 +7,7 @@ import type { WatchedChange, WatchedWrite, WatchFindings } from '../clients/key-
 import type { Span } from '../report/outages.js';
 import { firstFew, type Check } from './check.js';
 
-/** `shardsOf` returns the shards that had a key at about that time. */
+/** `shardsOf` returns the shards that may have owned a key during a time span. */
 export function checkWatch(
   { writes, events }: WatchFindings,
   shardsOf: (key: string, span: Span) => readonly number[],
@@ -19,7 +19,7 @@ export function checkWatch(
   for (const { shard, version, key, atMs } of events) {
     const last = lastOfShard.get(shard) ?? 0;
     if (key === null) gaps.push({ shard, version, key, atMs, after: last });
-    else if (version <= last) problems.push(`shard ${shard} told version ${version} (${key}) after ${last}`);
+    else if (version <= last) problems.push(`shard ${shard} delivered version ${version} (${key}) after ${last}`);
     else if (version <= (lastOfKey.get(key) ?? 0))
       problems.push(`version ${version} of ${key} came after ${lastOfKey.get(key)}`);
     lastOfShard.set(shard, version);
@@ -44,7 +44,7 @@ export function checkWatch(
       );
   return {
     name: 'watch',
-    holds: `${events.length - gaps.length} events came in order, with no duplicates, and with no gaps except for ${gaps.length} resyncs`,
+    holds: `${events.length - gaps.length} events arrived in order, with no duplicates, and with no gaps except for ${gaps.length} resyncs`,
     problems: firstFew(problems),
   };
 }

@@ -154,7 +154,7 @@ export function checkCourse({ faults, mishaps }: Pick<Evidence, 'faults' | 'mish
     holds: `all ${faults.length} faults ended, and every node came back`,
     problems: firstFew([
       ...endless.map(
-        ({ kind, node, fromMs }) => `${kind} of node ${node}, ${Math.round(fromMs / 1000)} s in, never ended`,
+        ({ kind, node, fromMs }) => `${kind} of node ${node}, which started at ${Math.round(fromMs / 1000)} s, never ended`,
       ),
       ...mishaps,
     ]),

@@ -12,7 +12,7 @@ import { Cell, useCell } from './cell.js';
 const SAMPLES_MAX = 150;
 /** After a longer gap, the charts reload their history from the nodes. */
 const GAP_MS_MAX = 30_000;
-/** The node sends at least a keepalive every ten seconds. */
+/** The stream counts as dead after this much silence. The node sends a keepalive at least every ten seconds. */
 const SILENCE_MS_MAX = 25_000;
 const RETRY_MS_MAX = 10_000;
 

@@ -26,7 +26,7 @@ const FORMATS: readonly (readonly [RegExp, (value: number) => string])[] = [
 /** Values that aren't numbers, such as `off`, are returned unchanged. */
 export function withUnit(name: string, value: string): string {
   const format = FORMATS.find(([pattern]) => pattern.test(name))?.[1];
-  // This also parses plain numbers.
+  // `parseByteSize` also parses plain numbers.
   const number = parseByteSize(value);
   return format === undefined || number === null ? value : format(number);
 }

@@ -22,7 +22,7 @@ export interface Value {
   readonly etag: string;
   /** Set if the value is in the SDK's envelope format, and could be decoded. */
   readonly decoded?: DecodedSdkValue;
-  /** Why such a value couldn't be decoded. */
+  /** The reason why a value in the envelope format couldn't be decoded. */
   readonly problem?: string;
 }
 

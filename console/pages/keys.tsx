@@ -26,7 +26,7 @@ interface ScanPage {
 interface Found {
   /** Maps each key, in Base64url, to its printable name. */
   readonly names: ReadonlyMap<string, string>;
-  /** Empty before the scan starts, and null once it has finished. */
+  /** The scan's cursor. It is empty before the scan starts, and null once the scan has finished. */
   readonly cursor: string | null;
   readonly isBusy: boolean;
   readonly problem: string;

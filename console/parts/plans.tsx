@@ -92,7 +92,7 @@ export function HandOverFacts({ plan, handOver }: { plan: PlanInfo; handOver: Ha
   );
 }
 
-/** Hidden from users who aren't allowed to manage the cluster. */
+/** A button that requests a plan. It is hidden from users who aren't allowed to manage the cluster. */
 export function PlanButton({ label, request }: { label: string; request: AdminRequest }): VNode | null {
   if (!may('quorate|manage')) return null;
   return <button onClick={() => act(() => requestPlan(label, request))}>{label}</button>;

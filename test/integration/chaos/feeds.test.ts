@@ -70,5 +70,5 @@ it('reject a feed that skips an event', async () => {
   const reader = new FeedReaderOfShard(1, () => [folder], new Prng(1));
   await reader.run(() => false);
   server.close();
-  expect(reader.violation).toBe('at event 0: event 2 after 0');
+  expect(reader.violation).toBe('at event 0: event 2 followed event 0');
 });

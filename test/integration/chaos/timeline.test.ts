@@ -32,7 +32,7 @@ async function shown(html: string): Promise<string> {
   return stdout.replaceAll(/<script[^]*?<\/script>/g, '');
 }
 
-const mishapIn = (page: string): string | undefined => /data-mishap="([^"]*)"/.exec(page)?.[1];
+const errorIn = (page: string): string | undefined => /data-error="([^"]*)"/.exec(page)?.[1];
 
 it('shows the events of the run without external resources', async (context) => {
   if (!hasBrowser) context.skip(NO_BROWSER);
@@ -41,7 +41,7 @@ it('shows the events of the run without external resources', async (context) => 
     { name: 'plans', holds: 'every plan has ended', problems: [] },
   ];
   const page = await shown(timelineOf(madeUpReport({ checks })));
-  expect(mishapIn(page)).toBe(undefined);
+  expect(errorIn(page)).toBe(undefined);
   expect(page).toContain('>Failed: sets</h1>');
   expect(page).toContain('sets: &lt;/script&gt;&lt;b&gt;a&lt;/b&gt; is missing');
   expect(page).toContain('plans: every plan has ended');
@@ -67,7 +67,7 @@ it('shows the events of the run without external resources', async (context) => 
 it('reports a failing script, and loads no external resources', async (context) => {
   if (!hasBrowser) context.skip(NO_BROWSER);
   const html = timelineOf(madeUpReport());
-  expect(mishapIn(await shown(html.replace('writeWords();', 'nowhere();')))).toContain('nowhere');
+  expect(errorIn(await shown(html.replace('writeWords();', 'nowhere();')))).toContain('nowhere');
   const foreign = html.replace('<h1', '<img src="http://127.0.0.1:9/x.png" /><h1');
-  expect(mishapIn(await shown(foreign))).toContain('http://127.0.0.1:9/x.png');
+  expect(errorIn(await shown(foreign))).toContain('http://127.0.0.1:9/x.png');
 });

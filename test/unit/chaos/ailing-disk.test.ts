@@ -123,7 +123,7 @@ describe('in-place writes', () => {
     await expect.poll(content).toBe('aabb....');
     cutPower(data, () => 0);
     ailments = WELL;
-    await expect(late).rejects.toThrow('never came about');
+    await expect(late).rejects.toThrow('never completed');
     expect(content()).toBe('aa......');
   });
 
@@ -145,7 +145,7 @@ describe('stores', () => {
     await expect.poll(sizeOfLog).toBeGreaterThan(before);
     expect(cutPower(data, () => 0).size).toBe(1);
     ailments = WELL;
-    await expect(late).rejects.toThrow('never came about');
+    await expect(late).rejects.toThrow('never completed');
     await store.close();
     const after = new ClassicLevel(`${data}/log/state`);
     expect([await after.get('a'), await after.get('b')]).toEqual(['1', undefined]);

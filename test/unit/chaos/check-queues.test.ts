@@ -38,7 +38,7 @@ it.each(QUEUE_KINDS)(
     expect(problemsOf(kind)).toEqual([]);
     expect(problemsOf(kind, { waiting: ['b', 'c'] })).toEqual([]);
     expect(problemsOf(kind, { waiting: ['b', 'd', 'e'] })).toEqual([
-      'd was refused, and was queued anyway',
+      'd was rejected, but was queued anyway',
       'e was never pushed',
     ]);
   },
@@ -59,7 +59,7 @@ it('a plain pop loses at most one job for each interrupted pop, and duplicates n
 it('redelivery may duplicate a job, and loses none', () => {
   expect(problemsOf('redelivered', { delivered: ['a', 'a'] })).toEqual([]);
   expect(problemsOf('redelivered', { waiting: [], interruptedTakes: 9 })).toEqual([
-    'b was acknowledged, and is lost',
+    'b was acknowledged, but is lost',
   ]);
 });
 
@@ -67,11 +67,11 @@ it('a moved job is in exactly one list, in the order of the pushes', () => {
   const moved = (...ids: string[]): readonly string[] =>
     problemsOf('moved', { waiting: [], destinations: [ids] });
   expect(moved('a', 'b', 'c')).toEqual([]);
-  expect(moved('a')).toEqual(['b was acknowledged, and is lost']);
+  expect(moved('a')).toEqual(['b was acknowledged, but is lost']);
   expect(moved('a', 'b', 'b')).toEqual(['b was duplicated']);
   expect(moved('b', 'a')).toEqual(['b overtook a, which was pushed earlier']);
   expect(problemsOf('moved', { delivered: ['a', 'a'] })).toEqual(['a was duplicated']);
   expect(problemsOf('moved', { delivered: ['a', 'b'] })).toEqual([
-    'b was moved, and is not in its destination',
+    'b was moved, but is not in its destination',
   ]);
 });

@@ -152,13 +152,13 @@ test('the summary of a run that passed', () => {
     "PASSED: all 1 checks passed
 
     run         seed 7, 3 nodes, 30 s
-    operations  35,420 acknowledged, 270 refused, 60 of unknown outcome
+    operations  35,420 acknowledged, 270 rejected, 60 with an unknown outcome
     available   operations were acknowledged in 30 of 30 seconds; shards accepted writes 98.7 % of the time
-    no writes   shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
-                shard 1: 0.1 s from 0:03 on, none of its replicas affected
-                shard 3: 0.1 s from 0:03 on, none of its replicas affected
-    minority    longest outage while a majority of the replicas were healthy: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
-    one fault   longest outage while only one fault was active: shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)
+    no writes   shard 2: 1.6 s starting at 0:08, 1 of its 3 replicas affected (kill of node 2)
+                shard 1: 0.1 s starting at 0:03, none of its replicas affected
+                shard 3: 0.1 s starting at 0:03, none of its replicas affected
+    minority    longest outage while a majority of the replicas were healthy: shard 2: 1.6 s starting at 0:08, 1 of its 3 replicas affected (kill of node 2)
+    one fault   longest outage while only one fault was active: shard 2: 1.6 s starting at 0:08, 1 of its 3 replicas affected (kill of node 2)
     faults      kill 1, partition 1, migrate 1
 
       ok    sets: all 12 acknowledged members are there
@@ -176,7 +176,7 @@ test('the summary of a run in which no single fault made a shard unavailable', (
 test('every range shows its longest pause next to the active faults', () => {
   expect(pausesOf(madeUpReport())).toHaveLength(5);
   expect(pausesOf(madeUpReport())[2]).toBe(
-    '  slots 4096-8191, shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas affected (kill of node 2)',
+    '  slots 4096-8191, shard 2: 1.6 s starting at 0:08, 1 of its 3 replicas affected (kill of node 2)',
   );
 });
 

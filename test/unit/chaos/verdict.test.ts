@@ -154,9 +154,9 @@ const ADDED = new Map<string, HistoryStatus>([
 test.each([
   ['all that was acknowledged', { a: '1' }, []],
   ['and what may have been added', { a: '1', b: '1' }, []],
-  ['a member lost', { b: '1' }, ['a was acknowledged, and is missing']],
-  ['a member twice', { a: '2' }, ['a was added once, and counts 2']],
-  ['an unknown one twice', { a: '1', b: '2' }, ['b was added once, and counts 2']],
+  ['a member lost', { b: '1' }, ['a was acknowledged, but is missing']],
+  ['a member twice', { a: '2' }, ['a was added once, but its count is 2']],
+  ['an unknown one twice', { a: '1', b: '2' }, ['b was added once, but its count is 2']],
   ['a refused one', { a: '1', c: '1' }, ['c was rejected, but is present']],
   ['one that was made up', { a: '1', d: '1' }, ['d is present, but was never added']],
 ])('a set with %s', (_, found, problems) => {
@@ -167,7 +167,7 @@ test('a member may be missing only if its eviction is on record', () => {
   const missing = (...evicted: string[]): readonly string[] =>
     checkSets(ADDED, new Map(), new Set(evicted)).problems;
   expect(missing('a')).toEqual([]);
-  expect(missing('b')).toEqual(['a was acknowledged, and is missing']);
+  expect(missing('b')).toEqual(['a was acknowledged, but is missing']);
 });
 
 test('a run that should evict but evicts nothing is rejected', () => {
@@ -215,7 +215,7 @@ test('memory and handles above their bounds are reported, with node and time', (
     'node 2 had 1001 open files after 9 s; the bound is 1000 open files',
   ]);
   expect(checkHandles([usage], [{ node: 1, before: 20, after: 90 }]).problems).toEqual([
-    'node 1 has 90 connections without clients; it began with 20',
+    'node 1 has 90 connections after all clients left; it started with 20',
   ]);
   expect(checkMemory([], memoryMaxBytes).problems).toEqual(['no process was ever sampled']);
 });
@@ -240,7 +240,7 @@ test('a run in which clients completed few operations is rejected, not counting 
   expect(problems(...enough.slice(1), ...many(90, 'pulse:1'))).toHaveLength(1);
   expect(problems(...enough.slice(1), ...many(90, 'register:1', 1_001))).toHaveLength(1);
   expect(problems(...many(200, 'register:1'), ...many(50, 'cas:1', 0, 'fail'))).toEqual([
-    'only 0.0 operations a second of "cas" were acknowledged',
+    'the "cas" workload had only 0.0 acknowledged operations per second',
   ]);
 });
 
@@ -250,7 +250,7 @@ test('large values are rare, but there must be some', () => {
   const problems = (...steps: readonly Step[]): readonly string[] =>
     checkEnough(historyOf(steps).operations, ['register', 'large'], 10_000, WATCHED).problems;
   expect(problems(large, ...small)).toEqual([]);
-  expect(problems(...small)).toEqual(['only 0.0 operations a second of "large" were acknowledged']);
+  expect(problems(...small)).toEqual(['the "large" workload had only 0.0 acknowledged operations per second']);
 });
 
 test('a run with few near hits that relied on the watch, or with few events, is rejected', () => {
@@ -277,7 +277,7 @@ test('a near read may show what was replaced within its bound, and nothing older
     ].flat(),
   ).toEqual([]);
   expect(problems('set', 0, 2_001)).toEqual([
-    'k was read as 0 after 2001 ms, 1001 ms after it had been replaced',
+    'a read of k at 2001 ms returned 0, which had been replaced 1001 ms earlier',
   ]);
   expect([problems('set', 1, 6_001), problems('tag', 2, 6_001)].flat()).toHaveLength(2);
 });
@@ -298,7 +298,7 @@ test('a watch that repeats a change, or leaves one out without a resync that cov
   expect(problems(first, third, change(5, 'k', 2))).toEqual(['version 5 of k came after 9']);
   expect(problems(first, change(5, null), third)).toEqual([]);
   expect(problems(first, third)).toEqual(['version 5 of k (shard 1) was acknowledged, but never delivered']);
-  expect(problems(first, second, second, third)).toEqual(['shard 1 told version 5 (k) after 5']);
+  expect(problems(first, second, second, third)).toEqual(['shard 1 delivered version 5 (k) after 5']);
   expect(problems(second, first, third)).toHaveLength(1);
   expect(problems(first, second)).toHaveLength(1);
   for (const resync of [change(4, null), change(5, null, 2)])
@@ -317,7 +317,7 @@ test('a long stall of a shard is rejected if most of its replicas were healthy',
     checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
   expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, hurt: 2 })).toEqual([]);
   expect(problems(outage)).toEqual([
-    'shard 4 accepted no writes to slots 0-99 for 10 s from 5 s on, with 1 of its 3 replicas affected',
+    'shard 4 accepted no writes to slots 0-99 for 10 s starting at 5 s, with 1 of its 3 replicas affected',
   ]);
 });
 
@@ -354,7 +354,7 @@ test('a fault that never ended and any other error during the run are problems',
   expect(checkCourse({ faults: [ended], mishaps: [] }).problems).toEqual([]);
   const endless = { ...ended, node: 2, untilMs: 0 };
   expect(checkCourse({ faults: [ended, endless], mishaps: ['a client was told nonsense'] }).problems).toEqual(
-    ['kill of node 2, 1 s in, never ended', 'a client was told nonsense'],
+    ['kill of node 2, which started at 1 s, never ended', 'a client was told nonsense'],
   );
 });
 
