@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 export class Attempts {
   /** Descriptions of the failures. */
-  readonly mishaps: string[] = [];
+  readonly errors: string[] = [];
 
   /** Returns null if the work failed or timed out. Work that times out isn't canceled. */
   async run<T>(what: string, work: Promise<T>, withinMs = Infinity): Promise<T | null> {
@@ -23,7 +23,7 @@ export class Attempts {
     try {
       return await Promise.race(waits);
     } catch (error) {
-      this.mishaps.push(`${what}: ${error instanceof Error ? error.message : String(error)}`);
+      this.errors.push(`${what}: ${error instanceof Error ? error.message : String(error)}`);
       return null;
     } finally {
       over.abort();

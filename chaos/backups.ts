@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../src/base/index.js';
 import { ReplyError, RespClient } from './clients/resp-client.js';
-import { rest, type Floor } from './clients/workers.js';
+import { rest, type ClientContext } from './clients/workers.js';
 import {
   nodePorts,
   ServerNode,
@@ -30,7 +30,7 @@ const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
 /** An archiver is killed after this many cuts. The next archiver starts with a backup, which is slow under faults. */
 const ARCHIVER_LIFE_CUTS = [20, 90] as const;
-const LOOK_AGAIN_MS = 100;
+const POLL_MS = 100;
 /** How many of the archive's cuts are restored: one per `seconds` of run time, between `min` and `max`. */
 const POINTS = { seconds: 15, min: 2, max: 20 };
 /**
@@ -57,7 +57,7 @@ export class Backups {
 
   constructor(
     private readonly sandbox: Sandbox,
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     /** The flags with the cluster's current addresses and credentials. */
     private readonly flags: () => readonly string[],
     private readonly prng: Prng,
@@ -70,10 +70,10 @@ export class Backups {
   }
 
   private async keepCreating(): Promise<void> {
-    const { floor, prng } = this;
-    while (!floor.isOver) {
+    const { context, prng } = this;
+    while (!context.isOver) {
       await this.create(prng.chance(KILLED_SHARE));
-      await rest(floor, prng.between(...PAUSE_MS) * Math.max(1, this.runSeconds / FULL_PACE_SECONDS));
+      await rest(context, prng.between(...PAUSE_MS) * Math.max(1, this.runSeconds / FULL_PACE_SECONDS));
     }
     const failure = await this.create(false);
     if (failure !== '') throw new Error(`the backup of the healed cluster failed: ${failure}`);
@@ -81,8 +81,8 @@ export class Backups {
 
   /** Returns the reason for the failure, or an empty string on success. */
   private async create(isKilled: boolean): Promise<string> {
-    const { sandbox, floor, prng } = this;
-    const callNs = floor.nowNs();
+    const { sandbox, context, prng } = this;
+    const callNs = context.nowNs();
     const running = sandbox.start(['backup', 'create', TARGET, '--json', ...this.flags()]);
     if (isKilled) await Promise.race([running.ended, sleep(prng.between(...KILLED_AFTER_MS))]);
     const { code, out, err } = await (isKilled ? running.kill() : running.ended);
@@ -91,15 +91,15 @@ export class Backups {
       return `${out}${err} (${code})`;
     }
     const { id, cutMs } = JSON.parse(out) as Cut;
-    this.backups.push({ id, cutMs, callNs, returnNs: floor.nowNs() });
+    this.backups.push({ id, cutMs, callNs, returnNs: context.nowNs() });
     return '';
   }
 
   private async keepArchiving(): Promise<void> {
-    const { sandbox, floor, points } = this;
+    const { sandbox, context, points } = this;
     const prng = this.prng.stream('archive');
-    while (!floor.isOver || points.length === 0) {
-      const log = new ArchiverLog(sandbox.path(`archiver-${++this.archivers}.log`), floor.nowNs);
+    while (!context.isOver || points.length === 0) {
+      const log = new ArchiverLog(sandbox.path(`archiver-${++this.archivers}.log`), context.nowNs);
       const words = ['backup', 'archive', TARGET, '--interval', '1s', '--json', ...this.flags()];
       const running = sandbox.start(words, { logTo: log.file });
       const collect = (): number => {
@@ -108,8 +108,8 @@ export class Backups {
       };
       try {
         const lastCount = points.length + prng.between(...ARCHIVER_LIFE_CUTS);
-        while (!floor.isOver && collect() < lastCount) await sleep(LOOK_AGAIN_MS);
-        if (!floor.isOver) continue;
+        while (!context.isOver && collect() < lastCount) await sleep(POLL_MS);
+        if (!context.isOver) continue;
         const count = points.length;
         await until(() => collect() > count, 'the archiver takes a cut of the healed cluster');
       } finally {
@@ -162,27 +162,27 @@ export class Backups {
  */
 class ArchiverLog {
   private count = 0;
-  private lastLookNs: number;
+  private lastPollNs: number;
   private earliestNs: number;
 
   constructor(
     readonly file: string,
     private readonly nowNs: () => number,
   ) {
-    this.earliestNs = this.lastLookNs = nowNs();
+    this.earliestNs = this.lastPollNs = nowNs();
   }
 
   newCuts(): Cut[] {
-    const lookNs = this.nowNs();
+    const pollNs = this.nowNs();
     const lines = (readFileSync(this.file, 'utf8').match(/^\{.*"cutMs".*\}$/gm) ?? []).slice(this.count);
     const cuts = lines.map((line) => {
       const { id, cutMs } = JSON.parse(line) as Cut;
       const cut = { id, cutMs, callNs: this.earliestNs, returnNs: this.nowNs() };
-      this.earliestNs = this.lastLookNs;
+      this.earliestNs = this.lastPollNs;
       return cut;
     });
     this.count += cuts.length;
-    this.lastLookNs = lookNs;
+    this.lastPollNs = pollNs;
     return cuts;
   }
 

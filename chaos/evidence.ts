@@ -37,7 +37,7 @@ export interface ChaosOptions {
 }
 
 /**
- * The input for a run's verdict and report. Anything that couldn't be collected is null, and `mishaps` explains why.
+ * The input for a run's verdict and report. Anything that couldn't be collected is null, and `errors` explains why.
  * This ensures that even a badly failed run produces a report.
  */
 export interface Evidence {
@@ -47,7 +47,7 @@ export interface Evidence {
   readonly evictions: readonly RecordedOperation[];
   readonly ranges: readonly SlotRange[];
   readonly faults: readonly ReportedFault[];
-  readonly watch: Pick<Watch, 'looks' | 'usage' | 'places'>;
+  readonly watch: Pick<Watch, 'samples' | 'usage' | 'places'>;
   /** The time from the first request until all faults were healed. */
   readonly durationMs: number;
   readonly lastReads: LastReads | null;
@@ -75,6 +75,6 @@ export interface Evidence {
   readonly sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[];
   readonly disks: readonly DiskContents[] | null;
   /** Failures during the run, which continued as far as it could. */
-  readonly mishaps: readonly string[];
+  readonly errors: readonly string[];
   readonly logFiles: readonly string[];
 }

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
-import type { Ailments } from './cluster/ailments.js';
+import type { NodeFaults } from './cluster/node-faults.js';
 import type { ChaosCluster } from './cluster/cluster.js';
 import { chooseHandOver, followPlan, HAND_OVER_FAULTS, type HandOverFault } from './cluster/hand-overs.js';
 import { losePackets } from './cluster/packet-loss.js';
@@ -62,7 +62,7 @@ const BYTES_PER_SECOND = [256 * 1024, 1024 * 1024, Infinity] as const;
 const LOST_SHARES = [0.01, 0.1, 0.4] as const;
 const SLOW_DISK_MS = [5, 50, 300, 2_500] as const;
 /** Free disk space, from none at all to so little that a node rejects writes but keeps running. */
-const ROOM_BYTES = [0, 100_000, 1_000_000, 100_000_000] as const;
+const FREE_BYTES = [0, 100_000, 1_000_000, 100_000_000] as const;
 const JUMPS_MS = [1_000, 60_000, 3_600_000, 86_400_000] as const;
 const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
 /**
@@ -86,8 +86,8 @@ export class Nemesis {
   /** Faults that couldn't be undone, because a node exited or didn't come back. */
   readonly failures: string[] = [];
   /** Positions of the nodes that have an active fault. */
-  private readonly hurt = new Set<number>();
-  private readonly underWay = new Set<Promise<void>>();
+  private readonly faulty = new Set<number>();
+  private readonly inFlight = new Set<Promise<void>>();
   /**
    * The only node whose disk loses data that it reported as durable. docs/internals/spec.md guarantees that the cluster
    * survives this on a minority.
@@ -102,7 +102,7 @@ export class Nemesis {
   /** Positions of the nodes that are being drained temporarily. */
   private readonly drained = new Set<number>();
   /** Whether a blackout is pending or in progress. No other faults are injected during that time. */
-  private isDark = false;
+  private isBlackout = false;
 
   constructor(
     private readonly cluster: ChaosCluster,
@@ -125,8 +125,8 @@ export class Nemesis {
       this.failures.push(`fault ${kind}: ${String(error)}`);
       this.cluster.note(`fault ${kind} failed: ${String(error)}`);
     });
-    this.underWay.add(run);
-    void run.then(() => this.underWay.delete(run));
+    this.inFlight.add(run);
+    void run.then(() => this.inFlight.delete(run));
   }
 
   /** Half of the time, picks the least used kind of fault, because some kinds rarely get a chance to run. */
@@ -141,7 +141,7 @@ export class Nemesis {
   /** Resolves when all faults have ended. */
   async heal(): Promise<void> {
     this.isHealing = true;
-    while (this.underWay.size > 0) await Promise.all(this.underWay);
+    while (this.inFlight.size > 0) await Promise.all(this.inFlight);
   }
 
   private async play(kind: FaultName): Promise<void> {
@@ -164,24 +164,24 @@ export class Nemesis {
       case 'blackout':
         return this.blackOut();
       case 'coordinator':
-        return this.hurtNode(kind, await cluster.coordinator());
+        return this.injectFault(kind, await cluster.coordinator());
       case 'corrupt':
-        return this.hurtNode(kind, this.weak);
+        return this.injectFault(kind, this.weak);
       case 'kill':
-        return this.hurtNode(prng.chance(0.5) ? 'power' : 'kill', prng.between(1, cluster.size));
+        return this.injectFault(prng.chance(0.5) ? 'power' : 'kill', prng.between(1, cluster.size));
       default:
-        return this.hurtNode(kind, prng.between(1, cluster.size));
+        return this.injectFault(kind, prng.between(1, cluster.size));
     }
   }
 
   /** Does nothing if the node already has a fault, or if the maximum number of nodes have faults. */
-  private async hurtNode(kind: FaultName, place: number): Promise<void> {
-    if (!this.mayHurt(place)) return;
-    this.hurt.add(place);
+  private async injectFault(kind: FaultName, place: number): Promise<void> {
+    if (!this.canInjectFault(place)) return;
+    this.faulty.add(place);
     try {
       await this.during(kind, place, () => this.act(kind, place));
     } finally {
-      this.hurt.delete(place);
+      this.faulty.delete(place);
     }
   }
 
@@ -189,9 +189,12 @@ export class Nemesis {
     return Array.from({ length: this.cluster.size }, (_, i) => i + 1);
   }
 
-  private mayHurt(place: number): boolean {
+  private canInjectFault(place: number): boolean {
     return (
-      place !== 0 && !this.isDark && !this.hurt.has(place) && (this.hurt.size + 1) * 2 <= this.cluster.size
+      place !== 0 &&
+      !this.isBlackout &&
+      !this.faulty.has(place) &&
+      (this.faulty.size + 1) * 2 <= this.cluster.size
     );
   }
 
@@ -227,13 +230,13 @@ export class Nemesis {
         return end();
       }
       case 'slow-disk':
-        return this.ail(place, { slowMs: prng.pick(SLOW_DISK_MS) });
+        return this.injectNodeFaults(place, { slowMs: prng.pick(SLOW_DISK_MS) });
       case 'disk-full':
-        return cluster.fillDisk(place, prng.pick(ROOM_BYTES), prng.between(...CUT_MS));
+        return cluster.fillDisk(place, prng.pick(FREE_BYTES), prng.between(...CUT_MS));
       case 'clock': {
         const clockAheadMs = prng.pick(JUMPS_MS) * (prng.chance(0.5) ? 1 : -1);
         const drift = { clockRate: prng.pick(CLOCK_RATES), clockSinceMs: Date.now() };
-        return this.ail(place, prng.chance(0.7) ? { clockAheadMs } : drift);
+        return this.injectNodeFaults(place, prng.chance(0.7) ? { clockAheadMs } : drift);
       }
       case 'corrupt':
         return cluster.corrupt(place, prng);
@@ -249,10 +252,10 @@ export class Nemesis {
     }
   }
 
-  private async ail(place: number, ailments: Partial<Ailments>): Promise<void> {
-    this.cluster.ail(place, ailments);
+  private async injectNodeFaults(place: number, faults: Partial<NodeFaults>): Promise<void> {
+    this.cluster.setFaults(place, faults);
     await sleep(this.prng.between(...CUT_MS));
-    this.cluster.ail(place, {});
+    this.cluster.setFaults(place, {});
   }
 
   /**
@@ -260,13 +263,13 @@ export class Nemesis {
    * majority may be on the smaller side.
    */
   private async partition(place: number): Promise<void> {
-    const { prng, hurt } = this;
-    const companions = this.places().filter((other) => this.mayHurt(other));
+    const { prng, faulty } = this;
+    const companions = this.places().filter((other) => this.canInjectFault(other));
     if (companions.length === 0 || prng.chance(0.5)) return this.cutOff('partition', [place]);
     const companion = prng.pick(companions);
-    hurt.add(companion);
+    faulty.add(companion);
     const cut = (): Promise<void> => this.cutOff('partition', [place, companion]);
-    await this.during('partition', companion, cut).finally(() => hurt.delete(companion));
+    await this.during('partition', companion, cut).finally(() => faulty.delete(companion));
   }
 
   private async cutOff(
@@ -276,12 +279,12 @@ export class Nemesis {
     const { cluster, prng } = this;
     const rest = this.places().filter((other) => !side.includes(other));
     const others = kind === 'partial' ? [prng.pick(rest)] : rest;
-    const isDeaf = kind !== 'one-way' || prng.chance(0.5);
-    const isMute = kind !== 'one-way' || !isDeaf;
+    const blocksIncoming = kind !== 'one-way' || prng.chance(0.5);
+    const blocksOutgoing = kind !== 'one-way' || !blocksIncoming;
     const pairs = side.flatMap((place) =>
       others.flatMap((other): Range[] => [
-        ...(isDeaf ? [[other, place] as const] : []),
-        ...(isMute ? [[place, other] as const] : []),
+        ...(blocksIncoming ? [[other, place] as const] : []),
+        ...(blocksOutgoing ? [[place, other] as const] : []),
       ]),
     );
     const endMs = performance.now() + prng.between(...(kind === 'partial' ? CUT_PAIR_MS : CUT_MS));
@@ -300,19 +303,19 @@ export class Nemesis {
   private async moveClock(): Promise<void> {
     if (this.nowMs() < this.clockFreeAtMs) return;
     this.clockFreeAtMs = Infinity;
-    await this.hurtNode('clock', this.prng.between(1, this.cluster.size));
+    await this.injectFault('clock', this.prng.between(1, this.cluster.size));
     this.clockFreeAtMs = this.nowMs() + CLOCK_REST_MS;
   }
 
   /** Cuts the power to all nodes within a third of a second. Counts as one fault per node. */
   private async blackOut(): Promise<void> {
-    if (this.isDark) return;
-    this.isDark = true;
-    while (this.hurt.size > 0) await sleep(50);
+    if (this.isBlackout) return;
+    this.isBlackout = true;
+    while (this.faulty.size > 0) await sleep(50);
     const all = this.places().map((place) =>
       this.during('blackout', place, () => this.act('blackout', place)),
     );
-    await Promise.all(all).finally(() => (this.isDark = false));
+    await Promise.all(all).finally(() => (this.isBlackout = false));
   }
 
   /**
@@ -323,7 +326,7 @@ export class Nemesis {
     const place = this.prng.between(1, this.cluster.size);
     if (this.exchanged !== 0 || this.drained.has(place)) return;
     this.exchanged = place;
-    await this.hurtNode('exchange', place).finally(() => (this.exchanged = 0));
+    await this.injectFault('exchange', place).finally(() => (this.exchanged = 0));
   }
 
   /** Skips a node that is being removed, because putting it back in service would cancel the removal. */
@@ -341,8 +344,8 @@ export class Nemesis {
     this.isHandingOver = true;
     const { cluster, ranges, prng } = this;
     await this.during(kind, 0, async () => {
-      const request = chooseHandOver(kind, (await cluster.look())?.shards ?? [], ranges, prng);
-      const plan = request && (await cluster.wish(request))?.plan;
+      const request = chooseHandOver(kind, (await cluster.fetchStatus())?.shards ?? [], ranges, prng);
+      const plan = request && (await cluster.manage(request))?.plan;
       if (!plan) return false;
       await this.disturb(plan.id);
       await followPlan(cluster, plan.id);
@@ -369,9 +372,9 @@ export class Nemesis {
     const kinds = AIMED_FAULTS.filter((kind) => this.kinds.includes(kind));
     if (kinds.length > 0 && prng.chance(AIM_CHANCE)) {
       const kind = prng.pick(kinds);
-      this.track(kind, this.hurtNode(kind, place));
+      this.track(kind, this.injectFault(kind, place));
     }
-    if (prng.chance(ABORT_CHANCE)) await cluster.wish({ action: 'abort', plan });
+    if (prng.chance(ABORT_CHANCE)) await cluster.manage({ action: 'abort', plan });
   }
 
   /**
@@ -383,8 +386,8 @@ export class Nemesis {
     this.isRolling = true;
     try {
       for (let place = 1; place <= this.cluster.size; place++) {
-        while (!this.mayHurt(place)) await sleep(100);
-        await this.hurtNode('rolling', place);
+        while (!this.canInjectFault(place)) await sleep(100);
+        await this.injectFault('rolling', place);
       }
     } finally {
       this.isRolling = false;

@@ -15,19 +15,19 @@ import { Attempts } from './attempts.js';
 import { Backups } from './backups.js';
 import { AppendClients } from './clients/appends.js';
 import { Bank } from './clients/bank.js';
-import { readLastly } from './clients/last-reads.js';
+import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
 import { NearClients } from './clients/near-clients.js';
 import { pulse, warmUp } from './clients/pulse.js';
 import { QUEUE_RULES, QueueClients } from './clients/queues.js';
 import {
-  LARGE_DUTY,
+  LARGE_MIX,
   RespWorker,
-  sdkDuty,
+  sdkMix,
   SdkWorker,
-  usualDuty,
-  type Floor,
+  defaultMix,
+  type ClientContext,
   type Worker,
 } from './clients/workers.js';
 import { clientWorkloads } from './clients/workloads.js';
@@ -77,8 +77,8 @@ const REST_MS_MAX = 180_000;
 /** A build with a planted bug may never settle, and doesn't need to. */
 const BROKEN_REST_MS_MAX = 30_000;
 /** The timeouts for each inspection of a healed cluster, and of a cluster that couldn't be healed. */
-const LOOK_MS = 240_000;
-const HOPELESS_MS = 15_000;
+const INSPECTION_MS = 240_000;
+const UNHEALED_INSPECTION_MS = 15_000;
 /** The timeout for restoring all of a run's backups. */
 const RESTORES_MS = 1_800_000;
 
@@ -116,7 +116,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const beganNs = process.hrtime.bigint();
   const beganMs = performance.now();
   const nowMs = (): number => performance.now() - beganMs;
-  const floor: Floor = {
+  const context: ClientContext = {
     history: new History(OPERATIONS_MAX),
     sdk,
     connectResp: access.connectResp,
@@ -126,7 +126,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   };
   const attempts = new Attempts();
   const prng = new Prng(options.seed);
-  const bank = options.workloads.includes('bank') ? new Bank(floor, prng.stream('bank')) : null;
+  const bank = options.workloads.includes('bank') ? new Bank(context, prng.stream('bank')) : null;
   await bank?.open();
   const watch = new Watch(
     { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
@@ -135,39 +135,39 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const shardIds = (): number[] => shardsWithSlots(watch.latest?.shards ?? shards).map(({ id }) => id);
   const feeds = readsFeeds ? new FeedReaders(shardIds, () => cluster.dataFolders(), prng) : null;
   const watching = attempts.run('watching', watch.run());
-  const near = new NearClients(floor, nearReaders, prng.stream('near'));
-  const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
+  const near = new NearClients(context, nearReaders, prng.stream('near'));
+  const watcher = new KeyWatcher(context, watched, prng.stream('watcher'));
   const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
   const backups = options.workloads.includes('backup')
-    ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'), options.seconds)
+    ? new Backups(sandbox, context, backupFlags, prng.stream('backups'), options.seconds)
     : null;
   const backingUp = backups && attempts.run('creating backups', backups.run());
-  const queueClients = hasQueues ? new QueueClients(floor, prng.stream('queues')) : null;
+  const queueClients = hasQueues ? new QueueClients(context, prng.stream('queues')) : null;
   const appendClients = options.workloads.includes('append')
-    ? new AppendClients(floor, prng.stream('appends'))
+    ? new AppendClients(context, prng.stream('appends'))
     : null;
   const clients = [
     ...[queueClients, bank, appendClients].flatMap((own) => (own === null ? [] : [own.run()])),
     near.run(),
     watcher.run(),
-    ...workersOf(floor, prng, options).map((worker) => worker.run()),
-    pulse(floor, ranges),
+    ...workersOf(context, prng, options).map((worker) => worker.run()),
+    pulse(context, ranges),
     ...cluster.respAddresses.map((_, node) =>
-      new ImpatientReader(floor, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
+      new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
     ),
-    ...(feeds === null ? [] : [feeds.run(() => floor.isOver)]),
+    ...(feeds === null ? [] : [feeds.run(() => context.isOver)]),
   ].map((client) => attempts.run('a client', client));
 
   const nemesis = new Nemesis(cluster, ranges, prng.stream('faults'), options.faults, nowMs);
-  await hurt(nemesis, floor.history, options, prng.stream('times'), nowMs);
+  await injectFaults(nemesis, context.history, options, prng.stream('times'), nowMs);
   note('healing');
   await nemesis.heal();
-  attempts.mishaps.push(...nemesis.failures);
+  attempts.errors.push(...nemesis.failures);
   const isHealed = await attempts.run(
     'healing',
     cluster.settle().then(() => true),
   );
-  floor.isOver = true;
+  context.isOver = true;
   await Promise.all(clients);
   const durationMs = nowMs();
   watch.end();
@@ -175,41 +175,45 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   await backingUp;
 
   // If healing failed, don't wait the full timeout at every step.
-  const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
-  const look = <T>(what: string, work: Promise<T>): Promise<T | null> => attempts.run(what, work, lookMs);
-  const zombies = await look('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
-  const locks = await look('checking for leftover locks', cluster.locks(LOCKS_MS));
+  const timeoutMs = isHealed === null ? UNHEALED_INSPECTION_MS : INSPECTION_MS;
+  const inspect = <T>(what: string, work: Promise<T>): Promise<T | null> =>
+    attempts.run(what, work, timeoutMs);
+  const zombies = await inspect('checking for zombie replicas', cluster.zombies(ZOMBIE_MS));
+  const locks = await inspect('checking for leftover locks', cluster.locks(LOCKS_MS));
   note('running the final reads');
-  const lastReads = await look('running the final reads', readLastly(floor));
-  const queues = queueClients && (await look('reading the queues', queueClients.finish()));
-  const audited = bank && (await look('auditing the bank', bank.finish()));
-  const appends = appendClients && (await look('reading the appended keys', appendClients.finish()));
-  const keyWatch = await look('catching up with the watch', watcher.finish());
+  const lastReads = await inspect('running the final reads', runFinalReads(context));
+  const queues = queueClients && (await inspect('reading the queues', queueClients.finish()));
+  const audited = bank && (await inspect('auditing the bank', bank.finish()));
+  const appends = appendClients && (await inspect('reading the appended keys', appendClients.finish()));
+  const keyWatch = await inspect('catching up with the watch', watcher.finish());
   const metrics =
-    options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
-  await look('closing the client', sdk.close());
-  if (hasHandOvers && isHealed !== null) await look('retiring merged shards', retireMergedShards(cluster));
-  const differences = await look('comparing replicas', cluster.verify());
+    options.hasTier === true ? await inspect('reading metrics', cluster.metrics(access.httpHeaders)) : null;
+  await inspect('closing the client', sdk.close());
+  if (hasHandOvers && isHealed !== null) await inspect('retiring merged shards', retireMergedShards(cluster));
+  const differences = await inspect('comparing replicas', cluster.verify());
   note('waiting for the cluster to settle');
   const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;
-  const last = await look('settling', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
+  const last = await inspect('settling', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
   const found =
     feeds === null
       ? null
-      : await look('comparing feeds', feeds.compare(shardsWithSlots(last?.shards ?? []).map(({ id }) => id)));
+      : await inspect(
+          'comparing feeds',
+          feeds.compare(shardsWithSlots(last?.shards ?? []).map(({ id }) => id)),
+        );
   const sockets = cluster.pids().map((pid, i) => {
     return { node: i + 1, before: socketsBefore[i] ?? 0, after: socketsOf(pid) };
   });
   note('stopping the nodes');
-  const disks = last === null ? null : await look('reading the disks', stopAndRead(cluster, last));
+  const disks = last === null ? null : await inspect('reading the disks', stopAndRead(cluster, last));
   cluster.close();
   const restored = backups && (await attempts.run('restoring backups', backups.restore(), RESTORES_MS));
-  const asked = new Set(floor.history.operations.map((operation) => operation.asked.key));
+  const asked = new Set(context.history.operations.map((operation) => operation.asked.key));
   const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
-  const mishaps = [...cluster.mishaps, ...cluster.machineFailures(), ...attempts.mishaps];
+  const errors = [...cluster.errors, ...cluster.machineFailures(), ...attempts.errors];
   return {
-    evictions: evictions.map((eviction) => toOperation(eviction, floor.history)),
-    ...{ options, history: floor.history, ranges, faults: nemesis.played, watch, durationMs, lastReads },
+    evictions: evictions.map((eviction) => toOperation(eviction, context.history)),
+    ...{ options, history: context.history, ranges, faults: nemesis.played, watch, durationMs, lastReads },
     ...{
       near,
       keyWatch,
@@ -225,7 +229,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       differences,
       sockets,
       disks,
-      mishaps,
+      errors,
       logFiles: cluster.logFiles(),
     },
   };
@@ -245,26 +249,26 @@ async function connected(options: ConnectOptions): Promise<CacheClient> {
   return sdk as unknown as CacheClient;
 }
 
-export function workersOf(floor: Floor, prng: Prng, options: ChaosOptions): readonly Worker[] {
+export function workersOf(context: ClientContext, prng: Prng, options: ChaosOptions): readonly Worker[] {
   const workloads = clientWorkloads(options.workloads);
-  const duty = usualDuty(workloads);
-  const ofSdk = sdkDuty(workloads);
+  const mix = defaultMix(workloads);
+  const mixForSdk = sdkMix(workloads);
   const resp = Array.from(
     { length: RESP_WORKERS },
-    (_, i) => new RespWorker(floor, prng.stream(`resp ${i}`), duty),
+    (_, i) => new RespWorker(context, prng.stream(`resp ${i}`), mix),
   );
   const sdk = Array.from(
-    { length: ofSdk.workloads.length > 0 ? SDK_WORKERS : 0 },
-    (_, i) => new SdkWorker(floor, prng.stream(`sdk ${i}`), ofSdk),
+    { length: mixForSdk.workloads.length > 0 ? SDK_WORKERS : 0 },
+    (_, i) => new SdkWorker(context, prng.stream(`sdk ${i}`), mixForSdk),
   );
   const large = [
-    new RespWorker(floor, prng.stream('large resp'), LARGE_DUTY),
-    new SdkWorker(floor, prng.stream('large sdk'), LARGE_DUTY),
+    new RespWorker(context, prng.stream('large resp'), LARGE_MIX),
+    new SdkWorker(context, prng.stream('large sdk'), LARGE_MIX),
   ];
   return [...resp, ...sdk, ...(workloads.includes('large') ? large : [])];
 }
 
-async function hurt(
+async function injectFaults(
   nemesis: Nemesis,
   history: History,
   { seconds, faults, atLeast = { faults: 0, acknowledged: 0 } }: ChaosOptions,
@@ -319,6 +323,6 @@ async function atRest(
 
 async function clusterOf(cluster: ChaosCluster): Promise<ClusterResponse> {
   let seen: ClusterResponse | null = null;
-  await until(async () => (seen = await cluster.look()) !== null, 'a node reports the cluster status');
+  await until(async () => (seen = await cluster.fetchStatus()) !== null, 'a node reports the cluster status');
   return seen as unknown as ClusterResponse;
 }

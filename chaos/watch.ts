@@ -15,7 +15,7 @@ const EVERY_MS = 1_000;
 const ANSWER_MS_MAX = 2_000;
 const KIB = 1024;
 
-export interface Look {
+export interface Sample {
   readonly atMs: number;
   /** Null if no coordinator was reachable. */
   readonly cluster: Pick<ClusterResponse, 'coordinator' | 'shards' | 'plans'> | null;
@@ -30,7 +30,7 @@ export interface Watched {
 }
 
 export class Watch {
-  readonly looks: Look[] = [];
+  readonly samples: Sample[] = [];
   readonly usage: Usage[] = [];
   /** Maps every node id that was seen to its 1-based position, which identifies the node in faults, colors and logs. */
   readonly places = new Map<number, number>();
@@ -50,8 +50,8 @@ export class Watch {
         const usage = usageOf(pid);
         if (usage !== null) this.usage.push({ node: i + 1, atMs, ...usage });
       }
-      const cluster = await this.look();
-      this.looks.push({ atMs, cluster });
+      const cluster = await this.fetchStatus();
+      this.samples.push({ atMs, cluster });
       const addresses = this.watched.addresses();
       for (const { id, addresses: own } of cluster?.nodes ?? []) {
         const place = addresses.indexOf(own.grpc) + 1;
@@ -61,15 +61,15 @@ export class Watch {
   }
 
   /** The latest response, or null before the first one. */
-  get latest(): Look['cluster'] {
-    return this.looks.filter(({ cluster }) => cluster !== null).at(-1)?.cluster ?? null;
+  get latest(): Sample['cluster'] {
+    return this.samples.filter(({ cluster }) => cluster !== null).at(-1)?.cluster ?? null;
   }
 
   end(): void {
     this.isOver = true;
   }
 
-  private look(): Promise<ClusterResponse | null> {
+  private fetchStatus(): Promise<ClusterResponse | null> {
     const addresses = this.watched.addresses();
     let missing = addresses.length;
     return new Promise((resolve) => {

@@ -31,7 +31,7 @@ const { values } = parseArgs({
 });
 
 /** Returns the names of the checks that failed. */
-async function refusals(
+async function failedChecks(
   chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts'>,
   seed: number,
 ): Promise<string[]> {
@@ -56,8 +56,8 @@ async function hunt(name: BugName): Promise<boolean> {
   let witnesses: string[] = [];
   for (let seed = Number(values.seed); witnesses.length === 0; seed++) {
     if (performance.now() - beganMs > HUNT_MS_MAX) break;
-    const refused = await refusals({ bug: name, faults, workloads, evicts }, seed);
-    witnesses = refused.filter((check) => seenBy.includes(check));
+    const failed = await failedChecks({ bug: name, faults, workloads, evicts }, seed);
+    witnesses = failed.filter((check) => seenBy.includes(check));
   }
   const seconds = ((performance.now() - beganMs) / 1000).toFixed(0);
   const verdict = witnesses.length > 0 ? `found by ${witnesses.join(', ')}` : 'NOT FOUND';
@@ -66,16 +66,16 @@ async function hunt(name: BugName): Promise<boolean> {
 }
 
 /** Runs once with the default configuration and once with eviction. */
-async function passesUnbroken(): Promise<boolean> {
+async function unmodifiedBuildPasses(): Promise<boolean> {
   const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
   let hasPassed = true;
   for (const evicts of [false, true]) {
     const chosen = { bug: null, faults, workloads: CLIENT_WORKLOADS, evicts };
-    const refused = await refusals(chosen, Number(values.seed));
+    const failed = await failedChecks(chosen, Number(values.seed));
     const name = evicts ? 'unmodified (--evict)' : 'unmodified';
-    const verdict = refused.length === 0 ? 'passed' : `FAILED: ${refused.join(', ')}`;
+    const verdict = failed.length === 0 ? 'passed' : `FAILED: ${failed.join(', ')}`;
     process.stdout.write(`${name.padEnd(21)} ${verdict}\n`);
-    hasPassed &&= refused.length === 0;
+    hasPassed &&= failed.length === 0;
   }
   return hasPassed;
 }
@@ -91,7 +91,7 @@ if (values.help) {
   const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);
   let missed = 0;
   for (const name of chosen) if (!(await hunt(name))) missed++;
-  const isWhole = values.only !== undefined || (await passesUnbroken());
+  const isWhole = values.only !== undefined || (await unmodifiedBuildPasses());
   process.stdout.write(`${chosen.length - missed} bugs found, ${missed} missed\n`);
   process.exitCode = missed === 0 && isWhole ? 0 : 1;
 }

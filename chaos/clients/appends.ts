@@ -14,14 +14,14 @@ import {
 } from '../verdict/check-appends.js';
 import type { Reply } from './resp-client.js';
 import {
-  insist,
+  retryUntilOk,
   runTransactionClients,
   type Change,
   type Outcome,
   type TransactionClient,
   type Words,
 } from './transaction-client.js';
-import type { Floor } from './workers.js';
+import type { ClientContext } from './workers.js';
 
 /**
  * The number of active keys per type. It is low enough for frequent conflicts, but not so low that transactions run one
@@ -192,25 +192,25 @@ export class AppendClients {
   private readonly acknowledged = new Map(WAYS.map(({ name }) => [name, 0]));
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly prng: Prng,
   ) {}
 
   run(): Promise<void> {
-    return runTransactionClients(this.floor, this.prng, (client, prng) => this.step(client, prng));
+    return runTransactionClients(this.context, this.prng, (client, prng) => this.step(client, prng));
   }
 
   /** Reads every key once more, when the cluster is healthy. */
   async finish(): Promise<AppendFindings> {
-    const { floor, prng, history, keys } = this;
+    const { context, prng, history, keys } = this;
     for (let from = 0; from < keys.all.length; from += LAST_READS_AT_ONCE) {
       const reads = keys.all.slice(from, from + LAST_READS_AT_ONCE).map(readOf);
-      const callNs = floor.nowNs();
-      const replies = await insist(floor, prng, 'the keys are read', (client) =>
+      const callNs = context.nowNs();
+      const replies = await retryUntilOk(context, prng, 'the keys are read', (client) =>
         client.multi(reads.map(wordsOf)),
       );
       const steps = withReplies(reads, replies);
-      history.push({ steps, status: 'ok', callNs, returnNs: floor.nowNs(), label: 'the last read' });
+      history.push({ steps, status: 'ok', callNs, returnNs: context.nowNs(), label: 'the last read' });
     }
     return { history, keys: keys.all, acknowledged: this.acknowledged };
   }
@@ -228,11 +228,11 @@ export class AppendClients {
       const after = history
         .slice(first)
         .flatMap((earlier, i) => (earlier.steps.some(({ key }) => keys.includes(key)) ? [first + i] : []));
-      const sent = { steps, callNs: this.floor.nowNs(), returnNs: null, after, label: name };
+      const sent = { steps, callNs: this.context.nowNs(), returnNs: null, after, label: name };
       const index = history.push({ ...sent, status: 'unknown' }) - 1;
       const outcome = await send(client, steps);
       const replied = outcome.status === 'ok' ? withReplies(steps, outcome.value as Reply[]) : steps;
-      history[index] = { ...sent, steps: replied, status: outcome.status, returnNs: this.floor.nowNs() };
+      history[index] = { ...sent, steps: replied, status: outcome.status, returnNs: this.context.nowNs() };
       if (outcome.status === 'ok') this.acknowledged.set(name, (this.acknowledged.get(name) ?? 0) + 1);
       return outcome;
     });

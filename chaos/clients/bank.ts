@@ -14,14 +14,14 @@ import {
 } from '../verdict/check-bank.js';
 import type { Reply } from './resp-client.js';
 import {
-  insist,
+  retryUntilOk,
   runTransactionClients,
   type Change,
   type Outcome,
   type TransactionClient,
   type Words,
 } from './transaction-client.js';
-import type { Floor } from './workers.js';
+import type { ClientContext } from './workers.js';
 
 const AMOUNT_MAX = 100;
 const AUDIT_CHANCE = 0.3;
@@ -103,7 +103,7 @@ export class Bank {
   private readonly acknowledged = new Map(Object.keys({ ...MOVES, ...AUDITS }).map((way) => [way, 0]));
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly prng: Prng,
   ) {}
 
@@ -112,24 +112,24 @@ export class Bank {
     for (const { accounts, purses } of BRANCHES) {
       const keys = [purses[0] as string, ...accounts];
       const words: Words = ['EVAL', OPEN, keys.length, ...keys, OPENING_BALANCE, ...COINS];
-      await insist(this.floor, this.prng, 'the bank is open', (client) => client.command(words));
+      await retryUntilOk(this.context, this.prng, 'the bank is open', (client) => client.command(words));
     }
   }
 
   run(): Promise<void> {
-    return runTransactionClients(this.floor, this.prng, (client, prng) =>
+    return runTransactionClients(this.context, this.prng, (client, prng) =>
       prng.chance(AUDIT_CHANCE) ? this.audit(client, prng) : this.move(client, prng),
     );
   }
 
   /** Audits once more, when the cluster is healthy. */
   async finish(): Promise<BankFindings> {
-    const { floor, prng, audits, acknowledged } = this;
+    const { context, prng, audits, acknowledged } = this;
     for (const branch of BRANCHES) {
-      const reply = await insist(floor, prng, 'the bank is audited', (client) =>
+      const reply = await retryUntilOk(context, prng, 'the bank is audited', (client) =>
         client.multi(readsOf(branch)),
       );
-      audits.push(auditOf('the last audit', branch, floor.nowNs(), reply));
+      audits.push(auditOf('the last audit', branch, context.nowNs(), reply));
     }
     return { audits, acknowledged };
   }
@@ -137,7 +137,7 @@ export class Bank {
   private async audit(client: TransactionClient, prng: Prng): Promise<Outcome<unknown>> {
     const [way, read] = prng.pick(Object.entries(AUDITS));
     const branch = prng.pick(BRANCHES);
-    const callNs = this.floor.nowNs();
+    const callNs = this.context.nowNs();
     const outcome = this.count(way, await read(client, branch));
     if (outcome.status === 'ok') this.audits.push(auditOf(way, branch, callNs, outcome.value));
     return outcome;

@@ -49,7 +49,7 @@ export class FeedCopy {
    * The copy may lack values up to this log entry. If a later change had already replaced an item when its event was
    * read, the copy only has the item's version until it reaches that change.
    */
-  owesUpTo = 0;
+  incompleteUpTo = 0;
   /** Called with the text of each event. */
   onEvent: ((version: number, text: string) => void) | null = null;
   private readonly item = new Item();
@@ -60,40 +60,52 @@ export class FeedCopy {
     this.position = position;
     this.items = new Map(items);
     this.isWhole = true;
-    this.owesUpTo = position.index;
+    this.incompleteUpTo = position.index;
   }
 
   /** Applies the events that were read from the copy's position. */
   take(answer: FeedAnswer, bytes: Uint8Array, start: number, end: number, itemOf: ItemOf): void {
     if (answer.kind !== 'changes' && answer.kind !== 'end') {
-      refuseIf(end > start, `the ${answer.kind} reply unexpectedly contains events`);
+      failIf(end > start, `the ${answer.kind} reply unexpectedly contains events`);
       return;
     }
     const { reader } = this;
     let { version } = this.position;
     reader.reset(bytes, start, end);
     while (reader.next()) {
-      refuseIf(reader.version !== version + 1, `event ${reader.version} followed event ${version}`);
+      failIf(reader.version !== version + 1, `event ${reader.version} followed event ${version}`);
       version = reader.version;
       this.events++;
       if (this.apply(itemOf) || answer.kind === 'end') continue;
-      this.owesUpTo = Math.max(this.owesUpTo, answer.newest.index);
+      this.incompleteUpTo = Math.max(this.incompleteUpTo, answer.newest.index);
     }
     const { next } = answer;
-    refuseIf(next.version !== version, `the last event is ${version}, but the next position is ${next.version}`);
-    refuseIf(next.index < this.position.index, `the position moved back from entry ${this.position.index} to ${next.index}`);
-    refuseIf(next.term < this.position.term, `the position moved back from term ${this.position.term} to ${next.term}`);
-    refuseIf((answer.kind === 'end') !== (end === start), `the ${answer.kind} reply has ${end - start} bytes of events`);
+    failIf(
+      next.version !== version,
+      `the last event is ${version}, but the next position is ${next.version}`,
+    );
+    failIf(
+      next.index < this.position.index,
+      `the position moved back from entry ${this.position.index} to ${next.index}`,
+    );
+    failIf(
+      next.term < this.position.term,
+      `the position moved back from term ${this.position.term} to ${next.term}`,
+    );
+    failIf(
+      (answer.kind === 'end') !== (end === start),
+      `the ${answer.kind} reply has ${end - start} bytes of events`,
+    );
     this.position = next;
     this.isWhole = answer.kind === 'end' || answer.isWhole;
   }
 
   /** Describes how the copy differs from the state at its position. Returns null if they are equal. */
   differenceFrom(state: Items): string | null {
-    const owes = this.position.index < this.owesUpTo;
+    const isIncomplete = this.position.index < this.incompleteUpTo;
     for (const [key, item] of state) {
       const own = this.items.get(key);
-      if (own === item || (owes && own === REPLACED + item.slice(0, item.indexOf(' ')))) continue;
+      if (own === item || (isIncomplete && own === REPLACED + item.slice(0, item.indexOf(' ')))) continue;
       return `${show(key)}: copy ${own ?? 'none'}, state ${item}`;
     }
     for (const key of this.items.keys()) if (!state.has(key)) return `${show(key)} is not in the state`;
@@ -119,12 +131,12 @@ export class FeedCopy {
     switch (kind) {
       case EventKind.set:
       case EventKind.expiry: {
-        refuseIf(kind === EventKind.expiry && !items.has(key), `expiry event for the missing key ${show(key)}`);
+        failIf(kind === EventKind.expiry && !items.has(key), `expiry event for the missing key ${show(key)}`);
         if (!itemOf(reader.hash, version, item)) {
           items.set(key, REPLACED + version);
           return false;
         }
-        refuseIf(
+        failIf(
           nameOf(reader.database, latin1(item.keyBytes, item.keyStart, item.keyEnd)) !== key,
           `the event for ${show(key)} refers to another key's item`,
         );
@@ -134,10 +146,10 @@ export class FeedCopy {
       case EventKind.deleted:
       case EventKind.expired:
       case EventKind.evicted:
-        refuseIf(!items.delete(key), `removal event for the missing key ${show(key)}`);
+        failIf(!items.delete(key), `removal event for the missing key ${show(key)}`);
         return true;
       case EventKind.flushed:
-        refuseIf(reader.keyEnd > reader.keyStart, 'a flush event has a key');
+        failIf(reader.keyEnd > reader.keyStart, 'a flush event has a key');
         for (const name of items.keys()) if (databaseIn(name) === reader.database) items.delete(name);
         return true;
       case EventKind.allFlushed:
@@ -230,6 +242,6 @@ function latin1(bytes: Uint8Array, start: number, end: number): string {
   return text;
 }
 
-function refuseIf(condition: boolean, what: string): void {
+function failIf(condition: boolean, what: string): void {
   if (condition) throw new FeedViolation(what);
 }

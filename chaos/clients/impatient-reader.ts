@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
-import { record, type Floor, type RespConnection } from './workers.js';
+import { record, type ClientContext, type RespConnection } from './workers.js';
 import type { Answer } from './workloads.js';
 
 /** Reads per round. */
@@ -18,7 +18,7 @@ export class ImpatientReader {
   private connection: RespConnection | null = null;
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly tags: readonly string[],
     private readonly prng: Prng,
     /** The node's zero-based position. */
@@ -26,18 +26,20 @@ export class ImpatientReader {
   ) {}
 
   async run(): Promise<void> {
-    const { floor, tags, prng } = this;
-    while (!floor.isOver) {
-      this.connection ??= await floor.connectResp(floor.addresses()[this.node] as string).catch(() => null);
+    const { context, tags, prng } = this;
+    while (!context.isOver) {
+      this.connection ??= await context
+        .connectResp(context.addresses()[this.node] as string)
+        .catch(() => null);
       for (let i = 0; i < READS && this.connection !== null; i++)
-        void this.read(this.connection, pulseKey(prng.pick(tags), floor.nowNs()));
+        void this.read(this.connection, pulseKey(prng.pick(tags), context.nowNs()));
       await sleep(PULSE_MS);
     }
     this.connection?.close();
   }
 
   private async read(connection: RespConnection, key: string): Promise<void> {
-    await record(this.floor, this.floor.history.freshClient(), { op: 'get', key }, async () => {
+    await record(this.context, this.context.history.freshClient(), { op: 'get', key }, async () => {
       const reply = await connection.call('GET', key).catch(() => undefined);
       if (reply === undefined && this.connection === connection) this.connection = null;
       return typeof reply === 'string' || reply === null ? { status: 'ok', output: reply } : FAILED;

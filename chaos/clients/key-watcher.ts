@@ -9,7 +9,7 @@ import type { Watch } from '../../src/client/index.js';
 import { until } from '../processes/process-cluster.js';
 import type { Span } from '../report/outages.js';
 import { askSdk } from './sdk-calls.js';
-import { record, rest, type Floor } from './workers.js';
+import { record, rest, type ClientContext } from './workers.js';
 
 const PREFIX = 'watched:';
 const KEYS = 24;
@@ -49,7 +49,7 @@ export class KeyWatcher {
 
   /** `watch` must come from `beginWatch`. */
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private watch: Watch,
     private readonly prng: Prng,
   ) {}
@@ -87,31 +87,31 @@ export class KeyWatcher {
           shard: event.shard,
           version: event.version,
           key: 'key' in event ? event.key : null,
-          atMs: this.floor.nowNs() / 1e6,
+          atMs: this.context.nowNs() / 1e6,
         });
       clearTimeout(timer);
       if (this.isEnding) return;
-      this.watch = this.floor.sdk.watch({ prefix: PREFIX, values: false, from: watch.position });
+      this.watch = this.context.sdk.watch({ prefix: PREFIX, values: false, from: watch.position });
     }
   }
 
   private async write(prng: Prng): Promise<void> {
-    const { floor } = this;
-    while (!floor.isOver) {
-      const key = `${PREFIX}${Math.floor(floor.nowNs() / 1e6 / EPOCH_MS)}:${prng.below(KEYS)}`;
-      const fromMs = floor.nowNs() / 1e6;
-      const client = floor.history.freshClient();
-      const { version } = await record(floor, client, { op: 'put', key, value: String(client) }, (asked) =>
-        askSdk(floor.sdk, asked),
+    const { context } = this;
+    while (!context.isOver) {
+      const key = `${PREFIX}${Math.floor(context.nowNs() / 1e6 / EPOCH_MS)}:${prng.below(KEYS)}`;
+      const fromMs = context.nowNs() / 1e6;
+      const client = context.history.freshClient();
+      const { version } = await record(context, client, { op: 'put', key, value: String(client) }, (asked) =>
+        askSdk(context.sdk, asked),
       );
-      if (version !== undefined) this.writes.push({ key, version, fromMs, untilMs: floor.nowNs() / 1e6 });
-      await rest(floor, prng.below(WRITE_PAUSE_MS_MAX));
+      if (version !== undefined) this.writes.push({ key, version, fromMs, untilMs: context.nowNs() / 1e6 });
+      await rest(context, prng.below(WRITE_PAUSE_MS_MAX));
     }
   }
 }
 
 /** Resolves once the watch has started on all shards. */
-export async function beginWatch(sdk: Floor['sdk']): Promise<Watch> {
+export async function beginWatch(sdk: ClientContext['sdk']): Promise<Watch> {
   const watch = sdk.watch({ prefix: PREFIX, values: false });
   await untilReady(watch);
   return watch;

@@ -4,7 +4,7 @@
  */
 import type { HistoryStatus } from '../history/history-record.js';
 import { askSdk } from './sdk-calls.js';
-import { record, type Floor } from './workers.js';
+import { record, type ClientContext } from './workers.js';
 import { isMember, MEMBERS } from './workloads.js';
 
 const AT_ONCE = 500;
@@ -16,27 +16,27 @@ export interface LastReads {
   readonly found: ReadonlyMap<string, string>;
 }
 
-export async function readLastly(floor: Floor, listMembers = list): Promise<LastReads> {
+export async function runFinalReads(context: ClientContext, listMembers = list): Promise<LastReads> {
   const added = new Map<string, HistoryStatus>();
   const others = new Set<string>();
-  for (const { asked, status } of floor.history.operations) {
+  for (const { asked, status } of context.history.operations) {
     if (isMember(asked.key)) added.set(asked.key, status);
     else others.add(asked.key);
   }
-  await read(floor, [...others]);
-  const listed = await listMembers(floor);
-  return { added, found: await read(floor, [...new Set([...added.keys(), ...listed])]) };
+  await read(context, [...others]);
+  const listed = await listMembers(context);
+  return { added, found: await read(context, [...new Set([...added.keys(), ...listed])]) };
 }
 
-async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, string>> {
+async function read(context: ClientContext, keys: readonly string[]): Promise<Map<string, string>> {
   const found = new Map<string, string>();
   for (let from = 0; from < keys.length; from += AT_ONCE) {
     const page = keys.slice(from, from + AT_ONCE).map(async (key) => {
-      const client = floor.history.freshClient();
-      const told = await record(floor, client, { op: 'get', key }, (asked) => askSdk(floor.sdk, asked));
-      if (told.status !== 'ok')
+      const client = context.history.freshClient();
+      const result = await record(context, client, { op: 'get', key }, (asked) => askSdk(context.sdk, asked));
+      if (result.status !== 'ok')
         throw new Error(`${key} can't be read, although all faults have been repaired`);
-      if (told.output !== null) found.set(key, String(told.output));
+      if (result.output !== null) found.set(key, String(result.output));
     });
     await Promise.all(page);
   }
@@ -44,7 +44,7 @@ async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, 
 }
 
 /** Lists the keys by running SCAN on one node. */
-async function list({ addresses, connectResp }: Floor): Promise<Set<string>> {
+async function list({ addresses, connectResp }: ClientContext): Promise<Set<string>> {
   const client = await connectResp(addresses()[0] as string);
   const keys = new Set<string>();
   let cursor = '0';

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { QuorateError, type Prng } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
-import { rest, type Floor } from './workers.js';
+import { rest, type ClientContext } from './workers.js';
 
 /** The SDK's default staleness bound. A lower bound needs more probes, and the nodes are already busy. */
 export const MAX_STALE_MS = 1_000;
@@ -50,14 +50,14 @@ export class NearClients implements NearFindings {
 
   /** The readers are closed when the run ends. */
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly readers: readonly CacheClient[],
     private readonly prng: Prng,
   ) {}
 
   async run(): Promise<void> {
-    const { floor, readers } = this;
-    const closing = rest(floor, Infinity).then(() => Promise.all(readers.map((reader) => reader.close())));
+    const { context, readers } = this;
+    const closing = rest(context, Infinity).then(() => Promise.all(readers.map((reader) => reader.close())));
     const loops = KEYS.flatMap((row) => [
       this.write(row),
       ...readers.map((reader) => this.read(reader, row)),
@@ -66,24 +66,24 @@ export class NearClients implements NearFindings {
   }
 
   private async write({ way, key }: (typeof KEYS)[number]): Promise<void> {
-    const { floor } = this;
+    const { context } = this;
     const prng = this.prng.stream(key);
-    const rows = floor.sdk.namespace<number>(NAMESPACE);
-    for (let count = 1; !floor.isOver; count++) {
+    const rows = context.sdk.namespace<number>(NAMESPACE);
+    for (let count = 1; !context.isOver; count++) {
       this.database.set(key, count);
       const change = {
         set: () => rows.set(key, count),
         delete: () => rows.delete(key),
-        tag: () => floor.sdk.invalidateTag(key),
+        tag: () => context.sdk.invalidateTag(key),
       }[way];
-      const returnMs = await change().then(() => floor.nowNs() / 1e6, nullIfRefused);
+      const returnMs = await change().then(() => context.nowNs() / 1e6, nullIfRejected);
       this.writes.push({ key, count, way, returnMs });
-      await rest(floor, prng.below(WRITE_PAUSE_MS_MAX));
+      await rest(context, prng.below(WRITE_PAUSE_MS_MAX));
     }
   }
 
   private async read(reader: CacheClient, { way, key }: (typeof KEYS)[number]): Promise<void> {
-    const { floor } = this;
+    const { context } = this;
     const prng = this.prng.stream(`${key} of reader ${this.readers.indexOf(reader)}`);
     const rows = reader.namespace<number>(NAMESPACE, {
       near: true,
@@ -93,12 +93,12 @@ export class NearClients implements NearFindings {
     const options = { tags: way === 'tag' ? [key] : [] };
     const load = (): Promise<number> => sleep(prng.below(LOAD_MS_MAX), this.database.get(key) ?? 0);
     let fetchedMs = Infinity;
-    while (!floor.isOver) {
-      const [callMs, hitsBefore] = [floor.nowNs() / 1e6, rows.stats().nearHits];
+    while (!context.isOver) {
+      const [callMs, hitsBefore] = [context.nowNs() / 1e6, rows.stats().nearHits];
       const answer = rows.getOrLoad(key, load, options);
       const isNear = rows.stats().nearHits > hitsBefore;
-      const count = await answer.catch(nullIfRefused);
-      if (!isNear) fetchedMs = floor.nowNs() / 1e6;
+      const count = await answer.catch(nullIfRejected);
+      if (!isNear) fetchedMs = context.nowNs() / 1e6;
       if (count !== null)
         this.reads.push({ key, count, callMs, reliesOnWatch: callMs - fetchedMs > MAX_STALE_MS });
       await sleep(prng.below(READ_PAUSE_MS_MAX));
@@ -106,7 +106,7 @@ export class NearClients implements NearFindings {
   }
 }
 
-function nullIfRefused(error: unknown): null {
+function nullIfRejected(error: unknown): null {
   if (QuorateError.is(error)) return null;
   throw error;
 }

@@ -10,7 +10,7 @@ import type { SlotRange } from '../../src/base/index.js';
 import { until } from '../processes/process-cluster.js';
 import { tagsOf } from '../slot-ranges.js';
 import { askSdk } from './sdk-calls.js';
-import { record, type Floor } from './workers.js';
+import { record, type ClientContext } from './workers.js';
 
 export const PULSE_MS = 200;
 /** Each write's deadline, which is longer than a shard should ever be unavailable. */
@@ -35,15 +35,15 @@ export async function warmUp(sdk: CacheClient, ranges: readonly SlotRange[]): Pr
 }
 
 /** Resolves when the run has ended and every write has an outcome. */
-export async function pulse(floor: Floor, ranges: readonly SlotRange[]): Promise<void> {
+export async function pulse(context: ClientContext, ranges: readonly SlotRange[]): Promise<void> {
   const tags = tagsOf(ranges);
   const open = new Set<Promise<void>>();
   const failures: unknown[] = [];
-  while (!floor.isOver && failures.length === 0) {
+  while (!context.isOver && failures.length === 0) {
     for (const tag of tags) {
-      const asked = { op: 'incr', key: pulseKey(tag, floor.nowNs()), value: 1 } as const;
-      const write = record(floor, floor.history.freshClient(), asked, (what) =>
-        askSdk(floor.sdk, what, { deadline: DEADLINE_MS }),
+      const asked = { op: 'incr', key: pulseKey(tag, context.nowNs()), value: 1 } as const;
+      const write = record(context, context.history.freshClient(), asked, (what) =>
+        askSdk(context.sdk, what, { deadline: DEADLINE_MS }),
       )
         .catch((error: unknown) => void failures.push(error))
         .then(() => void open.delete(write));

@@ -11,7 +11,7 @@ import type { HistoryStatus } from '../history/history-record.js';
 import { slotOf } from '../slot-ranges.js';
 import { missingJobs, QUEUE_KINDS, type QueueFindings, type QueueKind } from '../verdict/check-queues.js';
 import { ReplyError, type Reply } from './resp-client.js';
-import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
+import { AFTER_FAILURE_MS, REJECTIONS, rest, type ClientContext, type RespConnection } from './workers.js';
 
 /** The prefix rules that the workload needs, keyed by setting name. */
 export const QUEUE_RULES = { 'rule:queue:*': 'evict=never', 'rule:queue:redelivered:*': 'redeliver=true' };
@@ -30,7 +30,7 @@ const PADDING_BYTES_MAX = 400;
 const REPLY_MS_MAX = 180_000;
 /** How long it may take to redeliver the jobs of a failed node. */
 const REDELIVERY_MS_MAX = 60_000;
-const LOOK_AGAIN_MS = 500;
+const POLL_MS = 500;
 const PAGE_JOBS = 1_000;
 
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
@@ -47,13 +47,13 @@ class Client {
   private connection: RespConnection | null = null;
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly prng: Prng,
   ) {}
 
   async call(...words: (string | number)[]): Promise<Reply | typeof NOT_SENT | typeof DISCONNECTED> {
-    const { floor, prng } = this;
-    this.connection ??= await floor.connectResp(prng.pick(floor.addresses())).catch(() => null);
+    const { context, prng } = this;
+    this.connection ??= await context.connectResp(prng.pick(context.addresses())).catch(() => null);
     if (this.connection === null) return NOT_SENT;
     let isStuck = false;
     const timer = setTimeout(() => {
@@ -89,7 +89,7 @@ export class QueueClients {
   }));
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly prng: Prng,
   ) {}
 
@@ -97,10 +97,10 @@ export class QueueClients {
     const clients = this.findings.flatMap((found) =>
       Array.from({ length: PRODUCERS + CONSUMERS }, async (_, i) => {
         const prng = this.prng.stream(`${found.kind} ${i}`);
-        const client = new Client(this.floor, prng);
+        const client = new Client(this.context, prng);
         const step = i < PRODUCERS ? this.push.bind(this) : this.take.bind(this);
         try {
-          while (!this.floor.isOver) await rest(this.floor, await step(found, client, prng));
+          while (!this.context.isOver) await rest(this.context, await step(found, client, prng));
         } finally {
           client.close();
         }
@@ -117,7 +117,7 @@ export class QueueClients {
     const endMs = performance.now() + REDELIVERY_MS_MAX;
     for (const found of this.findings) {
       const keys = LISTS.map((list) => keyOf(found.kind, list));
-      for (; ; await sleep(LOOK_AGAIN_MS)) {
+      for (; ; await sleep(POLL_MS)) {
         found.waiting = (await Promise.all(keys.map((key) => this.read(key)))).flat();
         if (found.kind !== 'redelivered' || missingJobs(found).length === 0 || performance.now() > endMs)
           break;
@@ -131,16 +131,16 @@ export class QueueClients {
   /** Pushes one job. Returns the pause before the next request, in milliseconds. */
   private async push(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
     const id = `${found.kind}-${found.pushes.size}`;
-    const push = { status: 'unknown' as HistoryStatus, callNs: this.floor.nowNs(), returnNs: Infinity };
+    const push = { status: 'unknown' as HistoryStatus, callNs: this.context.nowNs(), returnNs: Infinity };
     found.pushes.set(id, push);
     const job = `${id} ${'x'.repeat(prng.below(PADDING_BYTES_MAX))}`;
     const reply = await client.call('RPUSH', keyOf(found.kind, prng.pick(LISTS)), job);
     if (typeof reply === 'number') {
       push.status = 'ok';
-      push.returnNs = this.floor.nowNs();
+      push.returnNs = this.context.nowNs();
       return prng.below(PUSH_PAUSE_MS_MAX);
     }
-    if (reply === NOT_SENT || (reply instanceof ReplyError && REFUSALS.test(reply.text)))
+    if (reply === NOT_SENT || (reply instanceof ReplyError && REJECTIONS.test(reply.text)))
       push.status = 'fail';
     else if (reply instanceof ReplyError && !reply.text.startsWith('OUTCOMEUNKNOWN'))
       found.errors.push(`RPUSH: ${reply.text}`);
@@ -164,7 +164,7 @@ export class QueueClients {
   }
 
   private async read(key: string): Promise<string[]> {
-    const connection = await this.floor.connectResp(this.prng.pick(this.floor.addresses()));
+    const connection = await this.context.connectResp(this.prng.pick(this.context.addresses()));
     const ids: string[] = [];
     try {
       for (;;) {

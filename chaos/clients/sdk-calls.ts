@@ -1,13 +1,17 @@
 /** Converts a history operation to an SDK call, and the SDK's result to the history's format. */
 import { QuorateError } from '../../src/base/index.js';
 import type { CacheClient, CallOptions } from '../../src/client/index.js';
-import { toldValue } from './values.js';
-import type { Answer, Asked } from './workloads.js';
+import { recordedValue } from './values.js';
+import type { Answer, ClientRequest } from './workloads.js';
 
 /** The SDK guarantees that a request that fails with any other code wasn't applied. */
 export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
 
-export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOptions = {}): Promise<Answer> {
+export async function askSdk(
+  sdk: CacheClient,
+  asked: ClientRequest,
+  options: CallOptions = {},
+): Promise<Answer> {
   try {
     return { status: 'ok', ...(await call(sdk, asked, options)) };
   } catch (error) {
@@ -17,7 +21,11 @@ export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOption
   }
 }
 
-async function call(sdk: CacheClient, asked: Asked, options: CallOptions): Promise<Omit<Answer, 'status'>> {
+async function call(
+  sdk: CacheClient,
+  asked: ClientRequest,
+  options: CallOptions,
+): Promise<Omit<Answer, 'status'>> {
   const { op, key } = asked;
   const value = asked.text ?? String(asked.value);
   // Redis clients read and increment the same keys, so digits must be stored as plain text.
@@ -28,7 +36,7 @@ async function call(sdk: CacheClient, asked: Asked, options: CallOptions): Promi
       const bound = maxStalenessMs === undefined ? {} : { maxStaleness: maxStalenessMs };
       const found = await sdk.getEntry(key, { ...options, consistency, ...bound, as: 'string' });
       if (found === undefined) return { output: null, version: 0 };
-      return { output: toldValue(found.value), version: found.version };
+      return { output: recordedValue(found.value), version: found.version };
     }
     case 'put':
       return { output: null, version: (await sdk.set(key, value, write)).version };

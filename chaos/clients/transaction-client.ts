@@ -6,7 +6,7 @@ import { QuorateError, type Prng } from '../../src/base/index.js';
 import { until } from '../processes/process-cluster.js';
 import { ReplyError, type Reply } from './resp-client.js';
 import { MAY_BE_APPLIED } from './sdk-calls.js';
-import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
+import { AFTER_FAILURE_MS, REJECTIONS, rest, type ClientContext, type RespConnection } from './workers.js';
 
 export type Words = readonly [command: string, ...args: (string | number)[]];
 
@@ -30,18 +30,18 @@ const RECONNECT_CHANCE = 0.01;
 
 /** Runs a workload's clients until the run ends. `step` returns the outcome of its last request. */
 export async function runTransactionClients(
-  floor: Floor,
+  context: ClientContext,
   prng: Prng,
   step: (client: TransactionClient, prng: Prng) => Promise<Outcome<unknown>>,
 ): Promise<void> {
   const loop = async (own: Prng): Promise<void> => {
-    const client = new TransactionClient(floor, own);
+    const client = new TransactionClient(context, own);
     try {
-      while (!floor.isOver) {
+      while (!context.isOver) {
         const outcome = await step(client, own);
         if (own.chance(RECONNECT_CHANCE)) client.close();
         const isHealthy = outcome.status === 'ok' || outcome.isConflict === true;
-        await rest(floor, isHealthy ? own.below(PAUSE_MS_MAX) : AFTER_FAILURE_MS);
+        await rest(context, isHealthy ? own.below(PAUSE_MS_MAX) : AFTER_FAILURE_MS);
       }
     } finally {
       client.close();
@@ -55,7 +55,7 @@ export class TransactionClient {
   private connection: Promise<RespConnection | null> | null = null;
 
   constructor(
-    private readonly floor: Floor,
+    private readonly context: ClientContext,
     private readonly prng: Prng,
   ) {}
 
@@ -90,13 +90,13 @@ export class TransactionClient {
   }
 
   sdkCommand([command, ...args]: Words): Promise<Outcome<Reply>> {
-    return outcomeOf(this.floor.sdk.call<Reply>(command, ...args));
+    return outcomeOf(this.context.sdk.call<Reply>(command, ...args));
   }
 
   /** Runs an SDK transaction. Returns the values that its last attempt read. */
   sdkTransaction(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
     return outcomeOf(
-      this.floor.sdk.transaction(async (transaction) => {
+      this.context.sdk.transaction(async (transaction) => {
         const values = await Promise.all(
           keys.map(async (key) => (await transaction.get(key, { as: 'string' })) ?? null),
         );
@@ -113,8 +113,8 @@ export class TransactionClient {
 
   /** Sends the commands as a pipeline, and returns the last command's outcome. */
   private async send(commands: readonly Words[], conflict?: RegExp): Promise<Outcome<Reply>> {
-    const { floor, prng } = this;
-    this.connection ??= floor.connectResp(prng.pick(floor.addresses())).catch(() => null);
+    const { context, prng } = this;
+    this.connection ??= context.connectResp(prng.pick(context.addresses())).catch(() => null);
     const connection = await this.connection;
     if (connection === null) {
       this.close();
@@ -130,7 +130,7 @@ export class TransactionClient {
     const reply = replies.at(-1) ?? null;
     if (!(reply instanceof ReplyError)) return { status: 'ok', value: reply };
     if (conflict?.test(reply.text) === true) return { status: 'fail', isConflict: true };
-    if (REFUSALS.test(reply.text)) return { status: 'fail' };
+    if (REJECTIONS.test(reply.text)) return { status: 'fail' };
     if (reply.text.startsWith('OUTCOMEUNKNOWN')) return { status: 'unknown' };
     throw new Error(`${commands.map(([name]) => name).join(', ')}: ${reply.text}`);
   }
@@ -146,13 +146,13 @@ async function outcomeOf<T>(call: Promise<T>): Promise<Outcome<T>> {
 }
 
 /** Retries until the request is acknowledged, on a cluster without faults. The request must be idempotent. */
-export async function insist<T>(
-  floor: Floor,
+export async function retryUntilOk<T>(
+  context: ClientContext,
   prng: Prng,
   what: string,
   request: (client: TransactionClient) => Promise<Outcome<T>>,
 ): Promise<T> {
-  const client = new TransactionClient(floor, prng);
+  const client = new TransactionClient(context, prng);
   const values: T[] = [];
   const isDone = async (): Promise<boolean> => {
     const outcome = await request(client);

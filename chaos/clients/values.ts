@@ -24,7 +24,7 @@ export function largeValue(name: string, bytes: number): string {
 }
 
 /** Returns the value in the form that the history stores. */
-export function toldValue(value: string): string {
+export function recordedValue(value: string): string {
   if (value.length <= WHOLE_CHARACTERS_MAX) return value;
   const hash = createHash('sha256').update(value).digest('hex').slice(0, 24);
   return `${value.length} bytes ${hash}`;

@@ -12,8 +12,15 @@ import type { History, HistoryValue } from '../history/history-record.js';
 import { ReplyError, type RespClient, type Reply } from './resp-client.js';
 import { askSdk } from './sdk-calls.js';
 import { drawConsistency } from './read-consistency.js';
-import { toldValue } from './values.js';
-import { draw, twinOf, workloadOf, type Answer, type Asked, type ClientWorkload } from './workloads.js';
+import { recordedValue } from './values.js';
+import {
+  draw,
+  twinOf,
+  workloadOf,
+  type Answer,
+  type ClientRequest,
+  type ClientWorkload,
+} from './workloads.js';
 
 const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
@@ -26,7 +33,7 @@ export const AFTER_FAILURE_MS = 300;
 export type RespConnection = Pick<RespClient, 'call' | 'close'>;
 
 /** The state that all clients of a run share. */
-export interface Floor {
+export interface ClientContext {
   readonly history: History;
   /** RESP addresses of all nodes. */
   readonly addresses: () => readonly string[];
@@ -39,10 +46,10 @@ export interface Floor {
 
 /** Sends a request and records it with its reply. A client number must not be reused after an unknown outcome. */
 export async function record(
-  { history, nowNs }: Floor,
+  { history, nowNs }: ClientContext,
   client: number,
-  asked: Asked,
-  ask: (asked: Asked) => Promise<Answer>,
+  asked: ClientRequest,
+  ask: (asked: ClientRequest) => Promise<Answer>,
 ): Promise<Answer> {
   const operation = {
     client,
@@ -60,37 +67,37 @@ export async function record(
     staleMs: asked.maxStalenessMs,
   } as const;
   history.begin(operation);
-  const told = await ask(asked);
-  history.end(operation, told.status, told.output, nowNs(), told.version);
-  return told;
+  const result = await ask(asked);
+  history.end(operation, result.status, result.output, nowNs(), result.version);
+  return result;
 }
 
 /** The requests that one client sends. */
-export interface Duty {
+export interface RequestMix {
   readonly workloads: readonly ClientWorkload[];
   /** The maximum pause between a reply and the next request. */
   readonly pauseMsMax: number;
 }
 
 /** The default request mix for most clients. */
-export function usualDuty(workloads: readonly ClientWorkload[]): Duty {
+export function defaultMix(workloads: readonly ClientWorkload[]): RequestMix {
   return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX };
 }
 
 /** The request mix for SDK clients. The `transaction` workload only runs over the Redis protocol. */
-export function sdkDuty(workloads: readonly ClientWorkload[]): Duty {
-  return usualDuty(workloads.filter((name) => name !== 'transaction'));
+export function sdkMix(workloads: readonly ClientWorkload[]): RequestMix {
+  return defaultMix(workloads.filter((name) => name !== 'transaction'));
 }
 
 /** These requests are infrequent, because one large value costs as much as hundreds of small values. */
-export const LARGE_DUTY: Duty = { workloads: ['large'], pauseMsMax: 3_000 };
+export const LARGE_MIX: RequestMix = { workloads: ['large'], pauseMsMax: 3_000 };
 /** The longest a client sleeps before checking whether the run has ended. */
 const REST_MS_MAX = 100;
 
 /** Returns early if the run ends. */
-export async function rest(floor: Floor, durationMs: number): Promise<void> {
+export async function rest(context: ClientContext, durationMs: number): Promise<void> {
   const endMs = performance.now() + durationMs;
-  for (let leftMs = durationMs; leftMs > 0 && !floor.isOver; leftMs = endMs - performance.now())
+  for (let leftMs = durationMs; leftMs > 0 && !context.isOver; leftMs = endMs - performance.now())
     await sleep(Math.min(leftMs, REST_MS_MAX));
 }
 
@@ -100,28 +107,28 @@ export abstract class Worker {
   protected readonly versions = new Map<string, number>();
 
   constructor(
-    protected readonly floor: Floor,
+    protected readonly context: ClientContext,
     protected readonly prng: Prng,
-    private readonly duty: Duty,
+    private readonly mix: RequestMix,
   ) {
-    this.client = floor.history.freshClient();
+    this.client = context.history.freshClient();
   }
 
   async run(): Promise<void> {
-    const { floor, prng } = this;
-    const { workloads, pauseMsMax } = this.duty;
-    while (!floor.isOver) {
+    const { context, prng } = this;
+    const { workloads, pauseMsMax } = this.mix;
+    while (!context.isOver) {
       const asked = draw(prng.pick(workloads), {
         prng,
-        nowMs: floor.nowNs() / 1e6,
+        nowMs: context.nowNs() / 1e6,
         unique: () => `${this.client}.${++this.count}`,
         versionOf: (key) => this.versions.get(key),
       });
-      const ask = (what: Asked): Promise<Answer> => this.ask(what);
-      const { status, version } = await record(floor, this.client, this.refine(asked), ask);
+      const ask = (what: ClientRequest): Promise<Answer> => this.ask(what);
+      const { status, version } = await record(context, this.client, this.refine(asked), ask);
       if (version !== undefined) this.versions.set(asked.key, version);
-      if (status === 'unknown') this.client = floor.history.freshClient();
-      await rest(floor, status === 'ok' ? prng.below(pauseMsMax) : AFTER_FAILURE_MS);
+      if (status === 'unknown') this.client = context.history.freshClient();
+      await rest(context, status === 'ok' ? prng.below(pauseMsMax) : AFTER_FAILURE_MS);
     }
     this.close();
   }
@@ -129,21 +136,21 @@ export abstract class Worker {
   protected close(): void {}
 
   /** Adds the options that only this kind of client supports to a generated request. */
-  protected refine(asked: Asked): Asked {
+  protected refine(asked: ClientRequest): ClientRequest {
     return asked;
   }
 
-  protected abstract ask(asked: Asked): Promise<Answer>;
+  protected abstract ask(asked: ClientRequest): Promise<Answer>;
 }
 
 /** An SDK client. It uses session writes, version-conditional writes, and reads at every consistency level. */
 export class SdkWorker extends Worker {
-  protected override refine(asked: Asked): Asked {
+  protected override refine(asked: ClientRequest): ClientRequest {
     return asked.op === 'get' ? { ...asked, ...drawConsistency(this.prng) } : asked;
   }
 
-  protected ask(asked: Asked): Promise<Answer> {
-    return askSdk(this.floor.sdk, asked);
+  protected ask(asked: ClientRequest): Promise<Answer> {
+    return askSdk(this.context.sdk, asked);
   }
 }
 
@@ -154,7 +161,8 @@ const LOST = Symbol('lost');
  * Errors that guarantee that the command was never appended to the log. A value may be too large for its shard's
  * current memory budget.
  */
-export const REFUSALS = /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
+export const REJECTIONS =
+  /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
 
 /** The probability that a command is sent as a script. */
 const SCRIPT_CHANCE = 0.15;
@@ -163,9 +171,9 @@ const SCRIPT_CHANCE = 0.15;
 export class RespWorker extends Worker {
   private connection: RespConnection | null = null;
 
-  protected async ask(asked: Asked): Promise<Answer> {
+  protected async ask(asked: ClientRequest): Promise<Answer> {
     try {
-      this.connection ??= await this.floor.connectResp(this.prng.pick(this.floor.addresses()));
+      this.connection ??= await this.context.connectResp(this.prng.pick(this.context.addresses()));
     } catch {
       return { status: 'fail', output: null };
     }
@@ -178,7 +186,7 @@ export class RespWorker extends Worker {
       return lost;
     }
     if (reply instanceof ReplyError) {
-      if (REFUSALS.test(reply.text)) return { status: 'fail', output: null };
+      if (REJECTIONS.test(reply.text)) return { status: 'fail', output: null };
       if (reply.text.startsWith('OUTCOMEUNKNOWN')) return lost;
       const value = valueInError(reply.text);
       if (value !== undefined && asked.op === 'get') return { status: 'ok', output: outputOf(asked, value) };
@@ -197,7 +205,7 @@ export class RespWorker extends Worker {
 }
 
 /** Sends the request. The reply to a transaction is an array with the replies for both keys of the pair. */
-function callFor(connection: RespConnection, asked: Asked, isScript: boolean): Promise<Reply> {
+function callFor(connection: RespConnection, asked: ClientRequest, isScript: boolean): Promise<Reply> {
   if (workloadOf(asked.key) !== 'transaction') {
     const words = wordsOf(asked);
     // A scripted read returns its value in an error, and error messages are cut at 64 KiB.
@@ -212,7 +220,7 @@ function callFor(connection: RespConnection, asked: Asked, isScript: boolean): P
 }
 
 /** The Redis protocol never returns versions, so none of these commands compares them. */
-function wordsOf({ op, key, value, text = String(value), ttlMs }: Asked): (string | number)[] {
+function wordsOf({ op, key, value, text = String(value), ttlMs }: ClientRequest): (string | number)[] {
   const ending = ttlMs === undefined ? [] : ['PX', ttlMs];
   switch (op) {
     case 'get':
@@ -230,9 +238,9 @@ function wordsOf({ op, key, value, text = String(value), ttlMs }: Asked): (strin
   }
 }
 
-function outputOf({ op }: Asked, reply: Reply): HistoryValue {
+function outputOf({ op }: ClientRequest, reply: Reply): HistoryValue {
   if (op === 'put') return null;
   if (op === 'put_if_absent') return reply === null ? 0 : 1;
-  if (typeof reply === 'string') return toldValue(reply);
+  if (typeof reply === 'string') return recordedValue(reply);
   return typeof reply === 'number' ? reply : null;
 }

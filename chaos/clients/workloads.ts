@@ -23,7 +23,7 @@
 import type { Prng } from '../../src/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../history/history-record.js';
 import type { ReadConsistency } from './read-consistency.js';
-import { largeValue, toldValue, VALUE_BYTES_MAX } from './values.js';
+import { largeValue, recordedValue, VALUE_BYTES_MAX } from './values.js';
 
 export const CLIENT_WORKLOADS = [
   'register',
@@ -70,7 +70,7 @@ export interface Answer {
 }
 
 /** The `ReadConsistency` fields apply to `get`. */
-export interface Asked extends Partial<ReadConsistency> {
+export interface ClientRequest extends Partial<ReadConsistency> {
   readonly op: HistoryOp;
   readonly key: string;
   readonly value?: HistoryValue;
@@ -81,7 +81,7 @@ export interface Asked extends Partial<ReadConsistency> {
 }
 
 /** The client state that is needed to generate a request. */
-export interface Drawer {
+export interface WorkerState {
   readonly prng: Prng;
   readonly nowMs: number;
   readonly unique: () => string;
@@ -91,7 +91,10 @@ export interface Drawer {
   readonly versionOf: (key: string) => number | undefined;
 }
 
-export function draw(workload: ClientWorkload, { prng, nowMs, unique, versionOf }: Drawer): Asked {
+export function draw(
+  workload: ClientWorkload,
+  { prng, nowMs, unique, versionOf }: WorkerState,
+): ClientRequest {
   const key = `${workload}:${Math.floor(nowMs / EPOCH_MS)}:${prng.below(KEYS)}`;
   switch (workload) {
     case 'register':
@@ -127,7 +130,7 @@ export function draw(workload: ClientWorkload, { prng, nowMs, unique, versionOf 
       if (prng.chance(0.5)) return { op: 'get', key: large };
       const bytes = Math.floor(VALUE_BYTES_MAX / 2 ** (prng.chance(0.2) ? 0 : LARGE_DOUBLINGS * prng.unit()));
       const text = largeValue(unique(), bytes);
-      return { op: 'put', key: large, value: toldValue(text), text };
+      return { op: 'put', key: large, value: recordedValue(text), text };
     }
   }
 }

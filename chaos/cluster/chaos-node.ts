@@ -6,7 +6,7 @@
 import { rmSync } from 'node:fs';
 
 import { ServerNode, type Ports, type Sandbox } from '../processes/process-cluster.js';
-import { tellAilments, WELL, type Ailments } from './ailments.js';
+import { writeNodeFaults, NO_FAULTS, type NodeFaults } from './node-faults.js';
 import { callerAddress, PROXY_HOST } from './links.js';
 
 export interface ChaosNodeOptions {
@@ -34,12 +34,12 @@ export class ChaosNode extends ServerNode {
     super(sandbox, place, ports, join, ['--advertise-host', PROXY_HOST, ...settings], folder);
     this.program = program;
     this.preload = preload;
-    this.ail({});
+    this.setFaults({});
   }
 
   /** Replaces the node's disk and clock faults. */
-  ail(ailments: Partial<Ailments>): void {
-    tellAilments(this.folder, { ...WELL, ...ailments });
+  setFaults(faults: Partial<NodeFaults>): void {
+    writeNodeFaults(this.folder, { ...NO_FAULTS, ...faults });
   }
 
   override start(): void {

@@ -17,7 +17,7 @@ import {
   type Sandbox,
 } from '../processes/process-cluster.js';
 import type { ClusterAccess } from './access.js';
-import type { Ailments } from './ailments.js';
+import type { NodeFaults } from './node-faults.js';
 import { flipBit, oldEnoughLogs } from './bit-flips.js';
 import { ChaosNode } from './chaos-node.js';
 import { cutPower } from './durable-notes.js';
@@ -36,13 +36,13 @@ const PLAN_MS = 120_000;
  */
 const REMOVAL_MS = 300_000;
 /** The delay before restarting a process, as a supervisor would use. */
-const AGAIN_MS = 500;
+const RESTART_DELAY_MS = 500;
 /**
  * If faults on other nodes keep a drain from finishing in this time, the partly drained node is put back in service.
  */
 const DRAIN_MS = 40_000;
 /** The interval for polling the cluster. */
-const LOOK_AGAIN_MS = 250;
+const POLL_MS = 250;
 /** Exit codes of a server (docs/reference/cli.md). */
 const DISK_FAILED = 74;
 const REFUSED = 78;
@@ -66,7 +66,7 @@ export interface ServerKind {
 export class ChaosCluster {
   readonly links = new Links();
   /** Unexpected or unclean node exits. The run continues, but counts as failed. */
-  readonly mishaps: string[] = [];
+  readonly errors: string[] = [];
   private readonly control: ReturnType<ClusterAccess['createControl']>;
   /** Indexed by position. The node ids are in `ids`. */
   private readonly nodes: ChaosNode[] = [];
@@ -74,7 +74,7 @@ export class ChaosCluster {
   /**
    * Positions of nodes whose disks were corrupted. These nodes may abort later, and then reject their data directory.
    */
-  private readonly damaged = new Set<number>();
+  private readonly corrupted = new Set<number>();
   /** Positions of nodes that are currently stopped. */
   private readonly stopped = new Set<number>();
   /** The data directories of all current and former nodes. */
@@ -107,7 +107,7 @@ export class ChaosCluster {
       for (const port of [own.peer, own.grpc]) await cluster.links.add(port, i + 1);
     }
     await startCluster(sandbox, cluster.nodes, SHARDS, server.access.commandFlags);
-    await until(async () => (await cluster.look()) !== null, 'the cluster has a coordinator');
+    await until(async () => (await cluster.fetchStatus()) !== null, 'the cluster has a coordinator');
     for (const user of server.access.users)
       await until(async () => (await cluster.ask('users', user)) !== null, `the user ${user.name} exists`);
     return cluster;
@@ -186,13 +186,13 @@ export class ChaosCluster {
 
   async stop(place: number, signal: NodeJS.Signals): Promise<void> {
     const node = this.node(place);
-    const isKnown = this.damaged.has(place) || this.stopped.has(place);
+    const isKnown = this.corrupted.has(place) || this.stopped.has(place);
     if (node.running?.isEnded === true && !isKnown)
-      this.mishaps.push(`node ${place} exited unexpectedly with ${node.end}`);
+      this.errors.push(`node ${place} exited unexpectedly with ${node.end}`);
     this.stopped.add(place);
     await node.kill(signal);
     if (signal === 'SIGTERM' && node.exitCode !== 0 && !isKnown)
-      this.mishaps.push(`node ${place} exited with ${node.end} during a graceful shutdown`);
+      this.errors.push(`node ${place} exited with ${node.end} during a graceful shutdown`);
   }
 
   /**
@@ -205,20 +205,20 @@ export class ChaosCluster {
   }
 
   /** Replaces a node's disk and clock faults. */
-  ail(place: number, ailments: Partial<Ailments>): void {
-    this.node(place).ail(ailments);
+  setFaults(place: number, faults: Partial<NodeFaults>): void {
+    this.node(place).setFaults(faults);
   }
 
   /** Makes a node's disk full for a while. The node is restarted every time it exits because of that. */
-  async fillDisk(place: number, roomBytes: number, durationMs: number): Promise<void> {
+  async fillDisk(place: number, freeBytes: number, durationMs: number): Promise<void> {
     const node = this.node(place);
-    node.ail({ roomBytes });
+    node.setFaults({ freeBytes });
     const endMs = performance.now() + durationMs;
     while (performance.now() < endMs) {
-      await sleep(AGAIN_MS);
+      await sleep(RESTART_DELAY_MS);
       await this.startAgain(place, DISK_FAILED);
     }
-    this.node(place).ail({});
+    this.node(place).setFaults({});
     await this.untilReady(place, DISK_FAILED);
   }
 
@@ -227,10 +227,10 @@ export class ChaosCluster {
    * there would rarely be any such data.
    */
   async cutPower(place: number, prng: Prng): Promise<void> {
-    this.ail(place, { holdsSyncs: true });
+    this.setFaults(place, { holdsSyncs: true });
     await sleep(prng.between(...HELD_MS));
     await this.stop(place, 'SIGKILL');
-    this.ail(place, {});
+    this.setFaults(place, {});
     const tear = prng.chance(0.5) ? () => 0 : (bytes: number) => prng.between(0, bytes);
     for (const [file, bytes] of cutPower(this.node(place).folder, tear))
       this.note(`power cut: ${file.slice(this.sandbox.folder.length + 1)} lost ${bytes} bytes`);
@@ -244,7 +244,7 @@ export class ChaosCluster {
     await sleep(WATERMARK_MS);
     await this.stop(place, 'SIGKILL');
     this.note(`node ${place}: flipped ${flipBit(node.folder, logs, prng) ?? 'nothing'}`);
-    this.damaged.add(place);
+    this.corrupted.add(place);
     await this.start(place);
     await until(() => this.isWhole(place), `the replicas that node ${place} lost are replaced`, PLAN_MS);
     await this.keep(place);
@@ -256,9 +256,9 @@ export class ChaosCluster {
    */
   private async keep(place: number): Promise<void> {
     const id = this.ids[place - 1] ?? 0;
-    const node = (await this.look())?.nodes.find((known) => known.id === id);
+    const node = (await this.fetchStatus())?.nodes.find((known) => known.id === id);
     if (node?.state === 'draining' || node?.state === 'drained')
-      await this.wish({ action: 'undrain', node: id });
+      await this.manage({ action: 'undrain', node: id });
   }
 
   /**
@@ -267,7 +267,7 @@ export class ChaosCluster {
    */
   private async isWhole(place: number): Promise<boolean> {
     const status = await this.askNode(this.node(place), 'status', {}, CALL_MS);
-    const cluster = await this.look();
+    const cluster = await this.fetchStatus();
     if (status === null || cluster === null) return false;
     const { replicas } = JSON.parse(status.json) as { replicas: readonly ReplicaStatus[] };
     const here = new Set(replicas.map(({ group }) => group));
@@ -289,26 +289,26 @@ export class ChaosCluster {
 
   /** Returns the position of a group's leader, or 0 if it is unknown. */
   async leaderOf(group: number): Promise<number> {
-    const cluster = await this.look();
+    const cluster = await this.fetchStatus();
     const node =
       group === META_GROUP ? cluster?.coordinator : cluster?.shards.find(({ id }) => id === group)?.leader;
     return this.ids.indexOf(node ?? 0) + 1;
   }
 
   /** Returns the coordinator's view of the cluster, or null if no node responds. */
-  async look(): Promise<ClusterResponse | null> {
+  async fetchStatus(): Promise<ClusterResponse | null> {
     return this.ask('cluster', { forwarded: false });
   }
 
   /** Moves a replica of some shard to a node that doesn't have that shard. Returns false if no move started. */
   async moveAnything(prng: Prng): Promise<boolean> {
-    const cluster = await this.look();
+    const cluster = await this.fetchStatus();
     if (cluster === null) return false;
     const shard = prng.pick(shardsWithSlots(cluster.shards));
     const holders = shard.replicas.map(({ node }) => node);
     const spare = cluster.nodes.filter(({ id, state }) => state === 'up' && !holders.includes(id));
     if (spare.length === 0) return false;
-    const answer = await this.wish({
+    const answer = await this.manage({
       action: 'migrate',
       group: shard.id,
       from: prng.pick(holders),
@@ -320,13 +320,13 @@ export class ChaosCluster {
   /** Drains a node for a limited time, and then puts it back in service. Returns false if the drain was rejected. */
   async drainAndReturn(place: number): Promise<boolean> {
     const node = this.ids[place - 1] ?? 0;
-    if ((await this.wish({ action: 'drain', node })) === null) return false;
+    if ((await this.manage({ action: 'drain', node })) === null) return false;
     const endMs = performance.now() + DRAIN_MS;
     const isEmpty = async (): Promise<boolean> =>
-      (await this.look())?.nodes.some(({ id, state }) => id === node && state === 'drained') === true;
-    while (performance.now() < endMs && !(await isEmpty())) await sleep(LOOK_AGAIN_MS);
+      (await this.fetchStatus())?.nodes.some(({ id, state }) => id === node && state === 'drained') === true;
+    while (performance.now() < endMs && !(await isEmpty())) await sleep(POLL_MS);
     await until(
-      async () => (await this.wish({ action: 'undrain', node })) !== null,
+      async () => (await this.manage({ action: 'undrain', node })) !== null,
       `node ${place} has rejoined`,
       PLAN_MS,
     );
@@ -340,18 +340,18 @@ export class ChaosCluster {
   async exchange(place: number): Promise<void> {
     const node = this.node(place);
     const id = this.ids[place - 1] ?? 0;
-    const isDamaged = this.damaged.has(place);
+    const isCorrupted = this.corrupted.has(place);
     await this.join(place);
     await this.remove(id);
     await until(() => node.running?.isEnded === true, `the removed node ${id} exits`, READY_MS);
-    if (node.exitCode !== 0 && !isDamaged)
-      this.mishaps.push(`the removed node ${id} exited with ${node.end}`);
+    if (node.exitCode !== 0 && !isCorrupted)
+      this.errors.push(`the removed node ${id} exited with ${node.end}`);
     this.forget(node);
   }
 
   /** Waits until all nodes are ready and no plan is in progress. */
   async settle(): Promise<void> {
-    for (const place of this.damaged) await this.untilReady(place);
+    for (const place of this.corrupted) await this.untilReady(place);
     for (const { number, running, end } of this.nodes)
       if (running?.isEnded === true) throw new Error(`node ${number} exited unexpectedly with ${end}`);
     await until(
@@ -361,7 +361,7 @@ export class ChaosCluster {
     );
     await until(
       async () => {
-        const cluster = await this.look();
+        const cluster = await this.fetchStatus();
         return cluster?.plans.every(({ state }) => state === 'done' || state === 'aborted') === true;
       },
       'every plan has finished',
@@ -382,7 +382,7 @@ export class ChaosCluster {
   private async lastingProblems(find: typeof findZombies, withinMs: number): Promise<string[]> {
     const endMs = performance.now() + withinMs;
     for (;;) {
-      const cluster = await this.look();
+      const cluster = await this.fetchStatus();
       const answers = await Promise.all(this.nodes.map((node) => this.askNode(node, 'status', {}, CALL_MS)));
       const nodes = answers.flatMap((answer) =>
         answer === null ? [] : [JSON.parse(answer.json) as NodeStatus],
@@ -392,13 +392,13 @@ export class ChaosCluster {
           ? ["some nodes didn't report their replicas"]
           : find(nodes, cluster.shards);
       if (found.length === 0 || performance.now() > endMs) return found;
-      await sleep(LOOK_AGAIN_MS);
+      await sleep(POLL_MS);
     }
   }
 
   /** Describes the shards whose replicas differ. */
   async verify(): Promise<string[]> {
-    const cluster = await this.look();
+    const cluster = await this.fetchStatus();
     if (cluster === null) return ['no node reports the list of shards'];
     const problems: string[] = [];
     for (const { id } of shardsWithSlots(cluster.shards)) {
@@ -439,7 +439,7 @@ export class ChaosCluster {
   private async untilReady(place: number, allowed?: number): Promise<void> {
     const isBack = async (): Promise<boolean> => {
       if (this.node(place).running?.isEnded === true) {
-        await sleep(AGAIN_MS);
+        await sleep(RESTART_DELAY_MS);
         await this.startAgain(place, allowed);
       }
       return saysReady(this.node(place));
@@ -451,9 +451,9 @@ export class ChaosCluster {
   private async startAgain(place: number, allowed?: number): Promise<void> {
     const node = this.node(place);
     if (node.running?.isEnded !== true) return;
-    const isDamaged = this.damaged.has(place);
-    if (isDamaged && node.exitCode === REFUSED) return this.replace(place);
-    if (node.exitCode !== allowed && !(isDamaged && node.hasAborted))
+    const isCorrupted = this.corrupted.has(place);
+    if (isCorrupted && node.exitCode === REFUSED) return this.replace(place);
+    if (node.exitCode !== allowed && !(isCorrupted && node.hasAborted))
       throw new Error(`node ${place} exited with ${node.end}`);
     node.start();
   }
@@ -473,7 +473,7 @@ export class ChaosCluster {
    */
   private async join(place: number): Promise<void> {
     const old = this.node(place);
-    this.damaged.delete(place);
+    this.corrupted.delete(place);
     const [ports] = await nodePorts(1);
     if (ports === undefined) throw new Error('no free ports');
     for (const port of [ports.peer, ports.grpc]) await this.links.add(port, place);
@@ -485,7 +485,7 @@ export class ChaosCluster {
     const address = `${PROXY_HOST}:${ports.grpc}`;
     await until(
       async () => {
-        const members = (await this.look())?.nodes ?? [];
+        const members = (await this.fetchStatus())?.nodes ?? [];
         this.ids[place - 1] = members.find(({ addresses }) => addresses.grpc === address)?.id ?? 0;
         return this.ids[place - 1] !== 0;
       },
@@ -496,13 +496,13 @@ export class ChaosCluster {
 
   private async remove(node: number): Promise<void> {
     await until(
-      async () => (await this.wish({ action: 'remove', node })) !== null,
+      async () => (await this.manage({ action: 'remove', node })) !== null,
       `the removal of node ${node} begins`,
       PLAN_MS,
     );
     await until(
       async () => {
-        const members = (await this.look())?.nodes;
+        const members = (await this.fetchStatus())?.nodes;
         return members?.every(({ id, state }) => id !== node || state === 'removed') === true;
       },
       `node ${node} is removed`,
@@ -511,7 +511,7 @@ export class ChaosCluster {
   }
 
   /** Returns null if the request was rejected or no node responded. */
-  wish(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
+  manage(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 

@@ -1,6 +1,6 @@
 /**
  * Records which parts of a node's files would survive a power cut (docs/decisions/0020-hurting-a-shipped-server.md).
- * The node's process stores these notes next to its data directory (chaos/preload/ailing-disk.ts), and the harness
+ * The node's process stores these notes next to its data directory (chaos/preload/faulty-disk.ts), and the harness
  * applies them after kill -9.
  *
  * - `DATA.durable` holds each file's length at its last completed fsync. Each file has a fixed-size line that is

@@ -8,7 +8,7 @@ import type { Edit } from '../processes/edited-build.js';
 import type { Eviction } from '../history/evictions.js';
 
 /** Makes a server report what it is about to evict. */
-export const TELL_EVICTIONS: Edit = {
+export const RECORD_EVICTIONS: Edit = {
   file: 'kv/requests/internal-commands.js',
   from: 'let removed = 0;',
   to: "let removed = 0;\n    if (kind === 'evict') globalThis.noteEvictions(context, count);",

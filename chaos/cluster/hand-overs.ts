@@ -13,7 +13,7 @@ export type HandOverFault = (typeof HAND_OVER_FAULTS)[number];
 
 /** The probability of choosing a shard that holds a queue. Queues are the only keys with blocked clients. */
 const QUEUE_CHANCE = 0.4;
-const LOOK_AGAIN_MS = 50;
+const POLL_MS = 50;
 /** The timeout is long because a hand-over may have to start over after each fault. */
 const HAND_OVER_MS_MAX = 300_000;
 
@@ -64,20 +64,18 @@ export function chooseHandOver(
 
 /** Returns the plan once it reaches the desired state or finishes. Returns null if the cluster no longer lists it. */
 export async function followPlan(
-  cluster: Pick<ChaosCluster, 'look'>,
+  cluster: Pick<ChaosCluster, 'fetchStatus'>,
   id: number,
   isWanted?: (plan: PlanInfo) => boolean,
 ): Promise<PlanInfo | null> {
   let last: PlanInfo | undefined;
   for (const endMs = performance.now() + HAND_OVER_MS_MAX; performance.now() < endMs;) {
-    const plans = (await cluster.look())?.plans ?? [];
+    const plans = (await cluster.fetchStatus())?.plans ?? [];
     const plan = plans.find((known) => known.id === id);
     if (plan === undefined && plans.some((known) => known.id > id)) return null;
     if (plan !== undefined && (isEnded(plan) || isWanted?.(plan) === true)) return plan;
     last = plan ?? last;
-    await sleep(
-      isWanted && (last === undefined || !isWaitingHandOver(last)) ? LOOK_AGAIN_MS : 5 * LOOK_AGAIN_MS,
-    );
+    await sleep(isWanted && (last === undefined || !isWaitingHandOver(last)) ? POLL_MS : 5 * POLL_MS);
   }
   throw new Error(`plan ${id} is stuck: ${JSON.stringify(last)}`);
 }

@@ -13,11 +13,11 @@ export interface Slowness {
 }
 
 /** The sender has to wait while more than this many bytes are in flight. */
-const UNDER_WAY_BYTES_MAX = 256 * 1024;
+const IN_FLIGHT_BYTES_MAX = 256 * 1024;
 
 export class Passage {
-  private readonly underWay: { readonly bytes: Buffer; readonly dueMs: number }[] = [];
-  private underWayBytes = 0;
+  private readonly inFlight: { readonly bytes: Buffer; readonly dueMs: number }[] = [];
+  private inFlightBytes = 0;
   /** When the last queued byte will have been sent. New bytes are queued after it. */
   private freeAtMs = 0;
   private timer: NodeJS.Timeout | null = null;
@@ -50,13 +50,13 @@ export class Passage {
     const { delayMs, bytesPerSecond } = this.slowness();
     const nowMs = performance.now();
     const dueMs = Math.max(nowMs + delayMs, this.freeAtMs) + (bytes.length / bytesPerSecond) * 1000;
-    if (this.underWay.length === 0 && dueMs <= nowMs) {
+    if (this.inFlight.length === 0 && dueMs <= nowMs) {
       this.target.write(bytes);
       return;
     }
     this.freeAtMs = dueMs;
-    this.underWay.push({ bytes, dueMs });
-    this.underWayBytes += bytes.length;
+    this.inFlight.push({ bytes, dueMs });
+    this.inFlightBytes += bytes.length;
     this.gate();
     this.timer ??= setTimeout(() => this.deliver(), dueMs - nowMs);
   }
@@ -64,19 +64,19 @@ export class Passage {
   private deliver(): void {
     this.timer = null;
     const nowMs = performance.now();
-    let next = this.underWay[0];
+    let next = this.inFlight[0];
     while (next !== undefined && next.dueMs <= nowMs) {
       this.target.write(next.bytes);
-      this.underWayBytes -= next.bytes.length;
-      this.underWay.shift();
-      next = this.underWay[0];
+      this.inFlightBytes -= next.bytes.length;
+      this.inFlight.shift();
+      next = this.inFlight[0];
     }
     if (next !== undefined) this.timer = setTimeout(() => this.deliver(), next.dueMs - nowMs);
     this.gate();
   }
 
   private gate(): void {
-    if (this.isCut || this.underWayBytes > UNDER_WAY_BYTES_MAX) this.source.pause();
+    if (this.isCut || this.inFlightBytes > IN_FLIGHT_BYTES_MAX) this.source.pause();
     else this.source.resume();
   }
 }

@@ -4,7 +4,7 @@ import { makeEditedBuild } from '../processes/edited-build.js';
 import { PLANTED_BUGS } from '../bugs/planted-bugs.js';
 import type { ClusterAccess } from './access.js';
 import type { ServerKind } from './cluster.js';
-import { TELL_EVICTIONS } from './evictions.js';
+import { RECORD_EVICTIONS } from './evictions.js';
 import { makeFeedBuild } from '../feeds/feed-build.js';
 import type { ChaosOptions } from '../evidence.js';
 
@@ -36,7 +36,7 @@ function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
 
 /** Uses the normal build, unless the run needs instrumentation or a planted bug. */
 function programFor(sandbox: Sandbox, { workloads, bug, evicts }: Chosen): string {
-  const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [TELL_EVICTIONS] : [])];
+  const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [RECORD_EVICTIONS] : [])];
   const folder = sandbox.path('edited-build');
   if (workloads.includes('feed')) return makeFeedBuild(folder, ...edits);
   return edits.length === 0 ? sandbox.program : makeEditedBuild(folder, ...edits);

@@ -1,5 +1,5 @@
 /**
- * The protocol of a server's change feed socket (feed-door.ts). Each connection carries one JSON request line and one
+ * The protocol of a server's change feed socket (feed-socket.ts). Each connection carries one JSON request line and one
  * JSON response line.
  */
 import type net from 'node:net';
@@ -13,7 +13,7 @@ export type FeedRequest =
   | { readonly group: number; readonly from: null };
 
 /** An item in a response. Its key and value are Base64-encoded. */
-export interface ToldItem {
+export interface FeedItem {
   readonly hash: number;
   readonly version: number;
   readonly expiryMs: number;
@@ -28,14 +28,14 @@ export type FeedResponse =
       readonly kind: 'events';
       readonly reply: FeedReply;
       readonly events: string;
-      readonly items: readonly ToldItem[];
+      readonly items: readonly FeedItem[];
     }
   | { readonly kind: 'state'; readonly position: FeedPosition; readonly chunks: readonly string[] }
   /** The node has no replica of the shard, or the replica can't serve the request right now. */
   | { readonly kind: 'elsewhere' };
 
 /** The path of a node's socket, next to its data directory. */
-export function doorOf(dataFolder: string): string {
+export function feedSocketPath(dataFolder: string): string {
   return `${dataFolder}.feed`;
 }
 

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
 import { FeedCopy, FeedViolation, hasHandOver, itemsIn } from '../clients/feed-copy.js';
-import { doorOf, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
+import { feedSocketPath, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 
 const EVERY_MS = 100;
 const ANSWER_MS_MAX = 2_000;
@@ -31,7 +31,7 @@ export interface FeedFindings {
 /** Returns null if nothing is listening, or if the node has exited or is paused. */
 function ask(dataFolder: string, request: FeedRequest): Promise<FeedResponse | null> {
   return new Promise((resolve) => {
-    const socket = net.connect(doorOf(dataFolder));
+    const socket = net.connect(feedSocketPath(dataFolder));
     const timer = setTimeout(() => socket.destroy(), ANSWER_MS_MAX);
     socket.on('error', () => undefined); // `close` follows
     socket.on('close', () => {
@@ -102,7 +102,9 @@ export class FeedReaderOfShard {
     const { reply } = response;
     try {
       if (reply.kind === 'other_history')
-        throw new FeedViolation('the node rejected a position from this shard as belonging to another history');
+        throw new FeedViolation(
+          'the node rejected a position from this shard as belonging to another history',
+        );
       if (reply.kind === 'unavailable') return 'elsewhere';
       if (reply.kind === 'too_old') return await this.resync();
       const items = new Map(response.items.map((item) => [item.version, item]));

@@ -54,10 +54,10 @@ interface Lifetime {
   readonly earliestNs: number;
   readonly latestNs: number;
 }
-const FOR_EVER: Lifetime = { earliestNs: Infinity, latestNs: Infinity };
+const FOREVER: Lifetime = { earliestNs: Infinity, latestNs: Infinity };
 
 export function lifetime(o: HistoryLine, bounds: ExpiryBounds): Lifetime {
-  if (o.ttl_ms === undefined) return FOR_EVER;
+  if (o.ttl_ms === undefined) return FOREVER;
   const { earlyMs: early } = bounds;
   const calledMs = o.call_ns / 1e6;
   const earlyMs = typeof early === 'number' ? early : early(calledMs, calledMs + o.ttl_ms);
@@ -144,7 +144,7 @@ export function stepKey(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): 
       if (!isAbsent && !isPresent) return null;
       const next = Number(state.value ?? '0') + Number(o.value);
       if (!Number.isSafeInteger(next) || (known && o.output !== next)) return null;
-      return changed(state, o, String(next), isAbsent ? FOR_EVER : state);
+      return changed(state, o, String(next), isAbsent ? FOREVER : state);
     }
     case 'touch':
       if (known && o.output === 0) return isAbsent ? state : null;
@@ -153,7 +153,7 @@ export function stepKey(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): 
       const mayEnd = state.earliestNs !== Infinity;
       if (known && o.output === null) return isAbsent ? state : null;
       if (known && o.output === 0) return isPresent && !mayEnd ? seen(state, o) : null;
-      return isPresent && mayEnd ? changed(state, o, state.value as string, FOR_EVER) : null;
+      return isPresent && mayEnd ? changed(state, o, state.value as string, FOREVER) : null;
     }
   }
 }

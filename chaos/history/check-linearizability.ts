@@ -113,7 +113,7 @@ class KeySearch {
       if (this.configurations.length === 0) return ops[i] as HistoryLine;
       this.running.delete(i);
       this.facts.onReturn(i);
-      this.makeAlike();
+      this.normalize();
     }
     return null;
   }
@@ -278,7 +278,7 @@ class KeySearch {
     return { ...state, value, earliestNs };
   }
 
-  private makeAlike(): void {
+  private normalize(): void {
     if (this.facts.expires) this.dropExpired();
     const joined = this.unknowns.advance(this.nowNs, this.oldestLatestNs());
     const frontier = new Frontier(this.nowNs);

@@ -17,14 +17,14 @@ interface Kind {
   readonly number: number;
   readonly line: HistoryLine;
   left: number;
-  does: string;
+  effect: string;
   /** Whether this kind may later merge with another kind. */
   mayJoin: boolean;
 }
 
 export class UnknownKinds {
   private readonly kinds = new Map<number, Kind>();
-  private readonly byDoing = new Map<string, Kind>();
+  private readonly byEffect = new Map<string, Kind>();
   private nextNumber = 1;
   /** Every operation that is placed from now on may take effect as late as this time. */
   private nowNs = 0;
@@ -36,15 +36,15 @@ export class UnknownKinds {
   ) {}
 
   add(line: HistoryLine): void {
-    const does = this.describe(line);
-    const known = this.byDoing.get(does);
+    const effect = this.describe(line);
+    const known = this.byEffect.get(effect);
     if (known) {
       known.left++;
       return;
     }
-    const kind = { number: this.nextNumber++, line, left: 1, does, mayJoin: true };
+    const kind = { number: this.nextNumber++, line, left: 1, effect, mayJoin: true };
     this.kinds.set(kind.number, kind);
-    this.byDoing.set(does, kind);
+    this.byEffect.set(effect, kind);
   }
 
   all(): Iterable<Kind> {
@@ -62,14 +62,14 @@ export class UnknownKinds {
     let joined: Map<number, number> | null = null;
     for (const kind of this.kinds.values()) {
       if (!kind.mayJoin) continue;
-      const does = this.describe(kind.line);
+      const effect = this.describe(kind.line);
       kind.mayJoin = this.mayJoin(kind.line);
-      if (does === kind.does) continue;
-      this.byDoing.delete(kind.does);
-      kind.does = does;
-      const other = this.byDoing.get(does);
+      if (effect === kind.effect) continue;
+      this.byEffect.delete(kind.effect);
+      kind.effect = effect;
+      const other = this.byEffect.get(effect);
       if (other === undefined) {
-        this.byDoing.set(does, kind);
+        this.byEffect.set(effect, kind);
         continue;
       }
       other.left += kind.left;
@@ -87,7 +87,7 @@ export class UnknownKinds {
       kind.left -= used[i + 1] as number;
       if (kind.left > 0) continue;
       this.kinds.delete(kind.number);
-      this.byDoing.delete(kind.does);
+      this.byEffect.delete(kind.effect);
     }
   }
 

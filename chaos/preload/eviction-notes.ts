@@ -10,7 +10,7 @@ import { appendFileSync } from 'node:fs';
 import { ByteReader } from '../../src/base/index.js';
 import { Item } from '../../src/kv/index.js';
 import type { ShardState } from '../../src/kv/state/shard-state.js';
-import { toldValue } from '../clients/values.js';
+import { recordedValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 
 /** The eviction command's context. At run time, `state` is the shard's full state. */
@@ -31,7 +31,7 @@ export function evictionNotes(data: string): (run: EvictingCommand, count: numbe
       if (!state.table.findVersion(hash, version, item)) continue;
       if (item.expiryMs !== 0 && item.expiryMs <= state.timestampMs) continue;
       const key = text(item.keyBytes, item.keyStart, item.keyEnd);
-      const value = toldValue(text(item.valueBytes, item.valueStart, item.valueEnd));
+      const value = recordedValue(text(item.valueBytes, item.valueStart, item.valueEnd));
       lines += `${JSON.stringify({ key, version, value, atNs } satisfies NotedEviction)}\n`;
     }
     item.release();

@@ -7,14 +7,14 @@ import fs from 'node:fs';
 import { createRequire } from 'node:module';
 import net from 'node:net';
 
-import { readAilments } from '../cluster/ailments.js';
+import { readNodeFaults } from '../cluster/node-faults.js';
 import { DurableNotes } from '../cluster/durable-notes.js';
-import { ailingDate } from './ailing-clock.js';
-import { AilingDisk, type Level } from './ailing-disk.js';
+import { faultyDate } from './faulty-clock.js';
+import { FaultyDisk, type Level } from './faulty-disk.js';
 import { evictionNotes } from './eviction-notes.js';
 import { callFrom } from './own-address.js';
 
-const LOOK_MS = 20;
+const POLL_MS = 20;
 
 const [, program = ''] = process.argv;
 const { CHAOS_DATA: data, CHAOS_ADDRESS: address } = process.env;
@@ -23,15 +23,15 @@ if (data === undefined || address === undefined)
     'set CHAOS_DATA to the data directory, and CHAOS_ADDRESS to the source address for outgoing connections',
   );
 
-let ailments = readAilments(data);
-setInterval(() => (ailments = readAilments(data)), LOOK_MS).unref();
+let faults = readNodeFaults(data);
+setInterval(() => (faults = readNodeFaults(data)), POLL_MS).unref();
 
-const disk = new AilingDisk(data, new DurableNotes(data), () => ailments);
+const disk = new FaultyDisk(data, new DurableNotes(data), () => faults);
 // This must be the same copy of classic-level that the program will load.
 const { ClassicLevel } = createRequire(program)('classic-level') as { ClassicLevel: { prototype: Level } };
-disk.hurtStores(ClassicLevel.prototype);
-disk.hurtFiles(fs);
-globalThis.Date = ailingDate(Date, () => ailments);
+disk.interceptStores(ClassicLevel.prototype);
+disk.interceptFiles(fs);
+globalThis.Date = faultyDate(Date, () => faults);
 callFrom(address, net.Socket.prototype);
 // Only called by builds that report their evictions.
 Object.assign(globalThis, { noteEvictions: evictionNotes(data) });

@@ -75,7 +75,9 @@ class Writer {
       const found = values[i];
       if (!allowed.includes(found as string | null)) {
         const shown = typeof found === 'string' ? found.slice(0, 20) : JSON.stringify(found);
-        throw new Error(`${key}: the last acknowledged value was ${String(this.acked.get(key))}, but found ${shown}`);
+        throw new Error(
+          `${key}: the last acknowledged value was ${String(this.acked.get(key))}, but found ${shown}`,
+        );
       }
       if (typeof found === 'string') this.acked.set(key, Number(found.slice(0, found.indexOf(' '))));
     });

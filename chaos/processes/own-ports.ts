@@ -54,7 +54,9 @@ async function findInARow(count: number): Promise<number[]> {
     if (await isFree(port)) found.push(port);
     else found.length = 0;
   }
-  throw new Error(`can't find ${count} consecutive free ports from ${start + 1} to ${start + BLOCK_PORTS - 1}`);
+  throw new Error(
+    `can't find ${count} consecutive free ports from ${start + 1} to ${start + BLOCK_PORTS - 1}`,
+  );
 }
 
 /** Returns `count` consecutive free ports. A port isn't reused until the rest of the block has been allocated. */

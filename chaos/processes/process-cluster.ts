@@ -13,8 +13,8 @@ export const PROGRAM = path.resolve('dist/bin/quorate.js');
 const POLL_MS_MIN = 50;
 const POLL_MS_MAX = 1_000;
 /** How long to wait before treating something as hung. It is generous because the machine may be busy. */
-const PATIENCE_MS = 90_000;
-const WAIT = `${PATIENCE_MS / 1000}s`;
+const TIMEOUT_MS = 90_000;
+const WAIT = `${TIMEOUT_MS / 1000}s`;
 
 export interface Ports {
   readonly grpc: number;
@@ -67,11 +67,12 @@ export class Running {
   }
 
   /** Resolves once the output contains `words`. Rejects if the process exits first. */
-  async untilPrinted(words: string, timeoutMs = PATIENCE_MS): Promise<void> {
+  async untilPrinted(words: string, timeoutMs = TIMEOUT_MS): Promise<void> {
     await until(
       () => {
         if (this.out.includes(words)) return true;
-        if (this.isEnded) throw new Error(`the process exited without printing "${words}":\n${this.out}${this.err}`);
+        if (this.isEnded)
+          throw new Error(`the process exited without printing "${words}":\n${this.out}${this.err}`);
         return false;
       },
       `"${words}" is printed`,
@@ -285,7 +286,7 @@ async function answersHttp(url: string): Promise<boolean> {
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what: string,
-  timeoutMs = PATIENCE_MS,
+  timeoutMs = TIMEOUT_MS,
 ): Promise<void> {
   const beganMs = performance.now();
   for (;;) {

@@ -40,7 +40,7 @@ export function lengthOf({ fromMs, untilMs }: Span): number {
 }
 
 /** The largest number of these nodes that had a fault at the same time during the span. */
-export function hurtAtOnce(
+export function maxFaultyAtOnce(
   nodes: readonly number[],
   faults: readonly (Span & { readonly node: number })[],
   span: Span,

@@ -5,16 +5,16 @@ import { repeatLine } from '../options.js';
 import type { Evidence } from '../evidence.js';
 import { longestOfOneFault } from '../verdict/check-availability.js';
 import type { Check } from '../verdict/check.js';
-import { availabilityOf, hurtAtOnce, type Availability, type Span } from './outages.js';
+import { availabilityOf, maxFaultyAtOnce, type Availability, type Span } from './outages.js';
 import {
-  hurtsNode,
+  affectsNode,
   type OneFaultOutage,
   type Outage,
   type RangeReport,
   type ReportedFault,
 } from './reported-outages.js';
 import { secondsOf, type Second } from './seconds.js';
-import { groupsServing, homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
+import { groupsServing, replicaNodesOf, plansOf, leadershipsOf, type PlanSpan } from './story.js';
 
 /** Nodes are identified by their 1-based positions. A replacement node takes its predecessor's position. */
 export interface Report {
@@ -22,7 +22,7 @@ export interface Report {
   readonly nodes: number;
   readonly durationMs: number;
   /** Faults were injected until this time, and healed afterward. */
-  readonly hurtMs: number;
+  readonly faultsMs: number;
   readonly repeat: string;
   readonly checks: readonly Check[];
   /** The checks and faults that this run had to skip, with the reasons. */
@@ -44,22 +44,22 @@ export function reportOf(run: Evidence, checks: readonly Check[]): Report {
     seed: options.seed,
     nodes: options.nodes,
     durationMs,
-    hurtMs: options.seconds * 1000,
+    faultsMs: options.seconds * 1000,
     repeat: repeatLine(options),
     checks,
     seconds: secondsOf(run.history.operations, Math.ceil(durationMs / 1000)),
     faults,
     ranges,
     oneFault: longestOfOneFault(ranges, faults),
-    plans: plansOf(watch.looks).map((plan) => ({ ...plan, node: watch.places.get(plan.node) ?? 0 })),
+    plans: plansOf(watch.samples).map((plan) => ({ ...plan, node: watch.places.get(plan.node) ?? 0 })),
   };
 }
 
 function rangeReports(
-  { history, ranges, durationMs, watch: { looks, places } }: Evidence,
+  { history, ranges, durationMs, watch: { samples, places } }: Evidence,
   faults: readonly ReportedFault[],
 ): RangeReport[] {
-  const harmful = faults.filter(hurtsNode);
+  const harmful = faults.filter(affectsNode);
   const placeOf = (node: number): number => places.get(node) ?? 0;
   const rangeOf = (key: string): number => {
     const slot = slotOf(key);
@@ -69,20 +69,20 @@ function rangeReports(
   return ranges.map((range, i) => {
     const { longest, outages } = availability[i] as Availability;
     const described = (span: Span): Outage => {
-      const groups = groupsServing(range.firstSlot, looks, span).map((shard) => {
-        const homes = homesOf(shard, looks, span.fromMs).map(placeOf);
-        return { shard, replicas: homes.length, hurt: hurtAtOnce(homes, harmful, span) };
+      const groups = groupsServing(range.firstSlot, samples, span).map((shard) => {
+        const homes = replicaNodesOf(shard, samples, span.fromMs).map(placeOf);
+        return { shard, replicas: homes.length, faulty: maxFaultyAtOnce(homes, harmful, span) };
       });
-      const [worst] = groups.sort((a, b) => b.hurt * a.replicas - a.hurt * b.replicas);
-      return { ...span, ...(worst ?? { shard: 0, replicas: 0, hurt: 0 }) };
+      const [worst] = groups.sort((a, b) => b.faulty * a.replicas - a.faulty * b.replicas);
+      return { ...span, ...(worst ?? { shard: 0, replicas: 0, faulty: 0 }) };
     };
     return {
       ...range,
       longest: described(longest),
       outages: outages.map(described),
-      leaders: reignsOf(range.firstSlot, looks, durationMs).map((reign) => ({
-        ...reign,
-        node: placeOf(reign.node),
+      leaders: leadershipsOf(range.firstSlot, samples, durationMs).map((leadership) => ({
+        ...leadership,
+        node: placeOf(leadership.node),
       })),
     };
   });

@@ -1,7 +1,7 @@
 /** Faults and slot range outages in the report's format. */
 import type { SlotRange } from '../../src/base/index.js';
 import type { Span } from './outages.js';
-import type { Reign } from './story.js';
+import type { Leadership } from './story.js';
 
 export interface ReportedFault extends Span {
   readonly kind: string;
@@ -10,7 +10,7 @@ export interface ReportedFault extends Span {
 }
 
 /** Faults that don't take out any node. They move replicas or slots, or slow down all nodes equally. */
-const HURTS_NO_NODE: readonly string[] = [
+const AFFECTS_NO_NODE: readonly string[] = [
   'migrate',
   'membership',
   'split',
@@ -22,8 +22,8 @@ const HURTS_NO_NODE: readonly string[] = [
   'disconnect',
 ];
 
-export function hurtsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {
-  return !HURTS_NO_NODE.includes(kind);
+export function affectsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {
+  return !AFFECTS_NO_NODE.includes(kind);
 }
 
 /** A period in which a range accepted no writes. */
@@ -38,14 +38,14 @@ export interface Outage extends Span {
    * The number of replicas on nodes that had a fault at the same time during the outage. Writes are impossible once
    * this reaches half of the replicas.
    */
-  readonly hurt: number;
+  readonly faulty: number;
 }
 
 export interface RangeReport extends SlotRange {
   readonly longest: Outage;
   /** The outages that are long enough to report. */
   readonly outages: readonly Outage[];
-  readonly leaders: readonly Reign[];
+  readonly leaders: readonly Leadership[];
 }
 
 /** An outage during which exactly one fault was active, and that fault. */

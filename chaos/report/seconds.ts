@@ -3,7 +3,7 @@ import type { RecordedOperation } from '../history/history-record.js';
 
 export interface Second {
   acknowledged: number;
-  refused: number;
+  rejected: number;
   /** Counted at the time of the call, because an unknown outcome has no return time. */
   unknown: number;
   /** The latency of acknowledged operations, or null if there were none. */
@@ -15,7 +15,7 @@ export function secondsOf(operations: readonly RecordedOperation[], count: numbe
   const latencies = Array.from({ length: count }, (): number[] => []);
   const seconds = latencies.map((): Second => ({
     acknowledged: 0,
-    refused: 0,
+    rejected: 0,
     unknown: 0,
     p50Ms: null,
     p99Ms: null,
@@ -27,7 +27,7 @@ export function secondsOf(operations: readonly RecordedOperation[], count: numbe
     if (status === 'ok') {
       second.acknowledged++;
       latencies[at]?.push(((returnNs as number) - asked.callNs) / 1e6);
-    } else if (status === 'fail') second.refused++;
+    } else if (status === 'fail') second.rejected++;
     else second.unknown++;
   }
   for (const [i, second] of seconds.entries()) {

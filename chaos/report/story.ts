@@ -4,10 +4,10 @@
  */
 import { hasSlot, META_GROUP } from '../../src/base/index.js';
 import { ownerOf } from '../slot-ranges.js';
-import type { Look } from '../watch.js';
+import type { Sample } from '../watch.js';
 import type { Span } from './outages.js';
 
-export interface Reign extends Span {
+export interface Leadership extends Span {
   /** The leader, or 0 if no leader was known or no node responded. */
   readonly node: number;
 }
@@ -23,26 +23,26 @@ export interface PlanSpan extends Span {
 }
 
 /** The leaders of the shards that owned a slot. Each sample is assumed to hold until the next one. */
-export function reignsOf(slot: number, looks: readonly Look[], durationMs: number): Reign[] {
-  const reigns: Reign[] = [];
-  for (const [i, { atMs, cluster }] of looks.entries()) {
-    const untilMs = looks[i + 1]?.atMs ?? durationMs;
+export function leadershipsOf(slot: number, samples: readonly Sample[], durationMs: number): Leadership[] {
+  const leaderships: Leadership[] = [];
+  for (const [i, { atMs, cluster }] of samples.entries()) {
+    const untilMs = samples[i + 1]?.atMs ?? durationMs;
     const node = ownerOf(cluster?.shards ?? [], slot)?.leader ?? 0;
-    const last = reigns[reigns.length - 1];
-    if (last?.node === node) reigns[reigns.length - 1] = { ...last, untilMs };
-    else reigns.push({ node, fromMs: atMs, untilMs });
+    const last = leaderships[leaderships.length - 1];
+    if (last?.node === node) leaderships[leaderships.length - 1] = { ...last, untilMs };
+    else leaderships.push({ node, fromMs: atMs, untilMs });
   }
-  return reigns;
+  return leaderships;
 }
 
 /**
  * The nodes that had replicas of the shard in the last sample before `atMs`, or in the first sample if none is that
  * early.
  */
-export function homesOf(shard: number, looks: readonly Look[], atMs: number): number[] {
-  const seen = looks.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
-  const look = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
-  const replicas = look?.cluster?.shards.find(({ id }) => id === shard)?.replicas ?? [];
+export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: number): number[] {
+  const seen = samples.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
+  const sample = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
+  const replicas = sample?.cluster?.shards.find(({ id }) => id === shard)?.replicas ?? [];
   return replicas.map(({ node }) => node);
 }
 
@@ -51,8 +51,8 @@ export function homesOf(shard: number, looks: readonly Look[], atMs: number): nu
  * slot, both shards and the meta group. It uses the samples from the last one before the span to the first one after
  * it.
  */
-export function groupsServing(slot: number, looks: readonly Look[], { fromMs, untilMs }: Span): number[] {
-  const seen = looks.filter(({ cluster }) => cluster !== null);
+export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
+  const seen = samples.filter(({ cluster }) => cluster !== null);
   const countBefore = (ms: number): number => seen.filter(({ atMs }) => atMs <= ms).length;
   // A sample's response arrives at some time before the next sample starts.
   const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
@@ -75,9 +75,9 @@ export function isEnded({ state }: { readonly state: string }): boolean {
  * Returns the plans, each spanning from the first sample that shows it to the first sample that shows it as finished. A
  * plan that started and finished between two samples gets the duration that the coordinator reports.
  */
-export function plansOf(looks: readonly Look[]): PlanSpan[] {
+export function plansOf(samples: readonly Sample[]): PlanSpan[] {
   const spans = new Map<number, PlanSpan>();
-  for (const { atMs, cluster } of looks) {
+  for (const { atMs, cluster } of samples) {
     for (const plan of cluster?.plans ?? []) {
       const known = spans.get(plan.id);
       if (known !== undefined && isEnded(known)) continue;

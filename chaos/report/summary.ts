@@ -1,6 +1,6 @@
 /** Formats the report as a text summary that takes ten seconds to read. */
 import { describeSlots } from '../slot-ranges.js';
-import { owedOutages } from '../verdict/check-availability.js';
+import { outagesWithQuorum } from '../verdict/check-availability.js';
 import { during, lengthOf } from './outages.js';
 import type { Outage, ReportedFault } from './reported-outages.js';
 import { hasPassed, type Report } from './report.js';
@@ -44,7 +44,7 @@ export function summaryOf(report: Report): string[] {
 }
 
 function minorityLine({ ranges, faults }: Report): string {
-  const [worst] = ranges.flatMap(owedOutages).sort((a, b) => lengthOf(b) - lengthOf(a));
+  const [worst] = ranges.flatMap(outagesWithQuorum).sort((a, b) => lengthOf(b) - lengthOf(a));
   if (worst === undefined)
     return 'no outage of a second or more while a majority of the replicas were healthy';
   return `longest outage while a majority of the replicas were healthy: ${pauseOf(worst, faults)}`;
@@ -71,10 +71,10 @@ export function pausesOf({ ranges, faults }: Report): string[] {
 
 function pauseOf(longest: Outage, faults: readonly ReportedFault[]): string {
   const on = during(faults, longest).map(nameOf);
-  const { shard, hurt, replicas } = longest;
+  const { shard, faulty, replicas } = longest;
   const words = [
     `shard ${shard}: ${(lengthOf(longest) / 1000).toFixed(1)} s starting at ${clockOf(longest.fromMs)}`,
-    hurt > 0 ? `${hurt} of its ${replicas} replicas affected` : 'none of its replicas affected',
+    faulty > 0 ? `${faulty} of its ${replicas} replicas affected` : 'none of its replicas affected',
   ];
   return on.length === 0 ? words.join(', ') : `${words.join(', ')} (${on.join(', ')})`;
 }

@@ -10,7 +10,8 @@ const PLACE = '{ "put": "the report here" }';
 
 export function timelineOf(report: Report): string {
   const page = readFileSync(PAGE, 'utf8');
-  if (!page.includes(PLACE)) throw new Error(`${PAGE.pathname} is missing the placeholder for the report: ${PLACE}`);
+  if (!page.includes(PLACE))
+    throw new Error(`${PAGE.pathname} is missing the placeholder for the report: ${PLACE}`);
   // Escape `<`, which could close the script element that holds the data. Insert the data with a function, because `$&`
   // is special in a replacement string.
   const data = JSON.stringify(report).replaceAll('<', '\\u003c');

@@ -20,14 +20,14 @@ export const OUTSIDE_FAULTS = GROUPS.flat();
 export type OutsideFault = (typeof OUTSIDE_FAULTS)[number];
 
 const PAUSE_MS = [200, 3_000] as const;
-const LOOK_AGAIN_MS = 250;
+const POLL_MS = 250;
 const CHECKPOINT_MS = 10_000;
 /** A move or drain that takes longer than this is aborted. */
 const MOVE_MS = 40_000;
 const UNDO_MS = 120_000;
 
 export interface Stage {
-  readonly cluster: Pick<RunningCluster, 'ask' | 'look' | 'disconnect' | 'lastFailure' | 'endpoints'>;
+  readonly cluster: Pick<RunningCluster, 'ask' | 'fetchStatus' | 'disconnect' | 'lastFailure' | 'endpoints'>;
   readonly ranges: () => readonly SlotRange[];
   readonly nowMs: () => number;
   readonly isOver: () => boolean;
@@ -37,7 +37,7 @@ export interface Stage {
 export class OutsideFaults {
   readonly played: ReportedFault[] = [];
   /** The commands that would undo the changes that haven't been undone yet. */
-  readonly owed = new Set<string>();
+  readonly pendingUndos = new Set<string>();
   /** For each kind of fault, why its last attempt was skipped. */
   readonly obstacles = new Map<OutsideFault, string>();
 
@@ -53,7 +53,7 @@ export class OutsideFaults {
     const { cluster, nowMs, isOver, note } = this.stage;
     for (let turn = prng.below(OUTSIDE_FAULTS.length); kinds.length > 0 && !isOver(); turn++) {
       await sleep(prng.between(...PAUSE_MS));
-      const seen = await cluster.look();
+      const seen = await cluster.fetchStatus();
       if (seen === null || isOver()) continue;
       const kind = kinds[turn % kinds.length] as OutsideFault;
       const fromMs = nowMs();
@@ -87,17 +87,17 @@ export class OutsideFaults {
     if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
       return 'a plan was in progress, or a node was down';
     if (kind === 'split') return this.splitAndMerge(shard);
-    const well = members.filter(({ state }) => state === 'up').map(({ id }) => id);
-    const spare = well.filter((id) => !holders.includes(id));
+    const healthy = members.filter(({ state }) => state === 'up').map(({ id }) => id);
+    const spare = healthy.filter((id) => !holders.includes(id));
     if (spare.length === 0) return 'every node already has a replica of the shard';
-    if (kind === 'membership') return this.drainAndReturn(prng.pick(well));
+    if (kind === 'membership') return this.drainAndReturn(prng.pick(healthy));
     return this.moveAndReturn(group, prng.pick(holders), prng.pick(spare));
   }
 
   private async drainAndReturn(node: number): Promise<number | string> {
     const stateIn = ({ nodes }: ClusterResponse): string => nodes.find(({ id }) => id === node)?.state ?? '';
     const undo = `quorate node undrain ${node}`;
-    this.owed.add(undo);
+    this.pendingUndos.add(undo);
     const answer = await this.manage({ action: 'drain', node });
     const outcome = answer === null ? this.stage.cluster.lastFailure : node;
     if (answer !== null)
@@ -108,7 +108,7 @@ export class OutsideFaults {
       await this.manage({ action: 'undrain', node });
       return false;
     }, UNDO_MS);
-    if (isUndone) this.owed.delete(undo);
+    if (isUndone) this.pendingUndos.delete(undo);
     return outcome;
   }
 
@@ -116,7 +116,7 @@ export class OutsideFaults {
     const isAtRest = ({ plans }: ClusterResponse): boolean =>
       plans.every((plan) => isEnded(plan) || plan.moves.every((move) => move.group !== group));
     const undo = `quorate shard migrate ${group} --from ${to} --to ${from}`;
-    this.owed.add(undo);
+    this.pendingUndos.add(undo);
     const plan = (await this.manage({ action: 'migrate', group, from, to }))?.plan ?? null;
     const outcome = plan === null ? this.stage.cluster.lastFailure : from;
     if (plan !== null) {
@@ -130,7 +130,7 @@ export class OutsideFaults {
       await this.manage({ action: 'migrate', group, from: to, to: from });
       return false;
     }, UNDO_MS);
-    if (isUndone) this.owed.delete(undo);
+    if (isUndone) this.pendingUndos.delete(undo);
     return outcome;
   }
 
@@ -148,7 +148,7 @@ export class OutsideFaults {
       (await this.manage({ action: 'split', group, at, parts: 0, nodes: [], force: false }))?.plan ?? null;
     const outcome = plan === null ? cluster.lastFailure : 0;
     const undo = `quorate shard merge ${group} ${plan?.handOver?.target ?? `<the shard with slot ${at}>`}`;
-    this.owed.add(undo);
+    this.pendingUndos.add(undo);
     if (plan !== null) {
       await this.until((seen) => isOver() || isAtRest(seen), MOVE_MS);
       await this.manage({ action: 'abort', plan: plan.id }); // rejected if it has committed
@@ -160,7 +160,7 @@ export class OutsideFaults {
       await this.manage({ action: 'merge', group, source, force: false });
       return false;
     }, UNDO_MS);
-    if (isUndone) this.owed.delete(undo);
+    if (isUndone) this.pendingUndos.delete(undo);
     return outcome;
   }
 
@@ -174,8 +174,8 @@ export class OutsideFaults {
     withinMs: number,
   ): Promise<boolean> {
     const { cluster, nowMs } = this.stage;
-    for (const endMs = nowMs() + withinMs; nowMs() < endMs; await sleep(LOOK_AGAIN_MS)) {
-      const seen = await cluster.look();
+    for (const endMs = nowMs() + withinMs; nowMs() < endMs; await sleep(POLL_MS)) {
+      const seen = await cluster.fetchStatus();
       if (seen !== null && (await isTrue(seen))) return true;
     }
     return false;

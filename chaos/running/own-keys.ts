@@ -54,7 +54,10 @@ export class OwnKeys {
     return {
       call: (...words) => {
         const places = KEY_PLACES[String(words[0])];
-        if (places === undefined) throw new Error(`${words[0]} can't be sent to a running cluster, because its key positions are unknown`);
+        if (places === undefined)
+          throw new Error(
+            `${words[0]} can't be sent to a running cluster, because its key positions are unknown`,
+          );
         return connection.call(
           ...words.map((word, i) => (places.includes(i) ? this.stored(String(word)) : word)),
         );

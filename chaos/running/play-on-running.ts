@@ -16,9 +16,9 @@ import { until } from '../processes/process-cluster.js';
 import { Attempts } from '../attempts.js';
 import { ImpatientReader } from '../clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from '../clients/key-watcher.js';
-import { readLastly } from '../clients/last-reads.js';
+import { runFinalReads } from '../clients/last-reads.js';
 import { pulse, warmUp } from '../clients/pulse.js';
-import { SdkWorker, type Floor } from '../clients/workers.js';
+import { SdkWorker, type ClientContext } from '../clients/workers.js';
 import { CLIENT_WORKLOADS, MEMBERS, type ClientWorkload } from '../clients/workloads.js';
 import type { Evidence } from '../evidence.js';
 import { listOf, NONE, numberOf, UsageError, wholeOf } from '../options.js';
@@ -36,8 +36,8 @@ import { RunningCluster } from './running-cluster.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const INTERRUPTED = 130;
-const LOOK_AGAIN_MS = 500;
-const LOOK_MS = 240_000;
+const POLL_MS = 500;
+const INSPECTION_MS = 240_000;
 const ZOMBIE_MS = 10_000;
 
 export interface RunningOptions {
@@ -75,7 +75,7 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
   const run = new RunOnRunning(options, new RunningCluster(target.endpoints, target.access), sdk);
   const interrupt = (): void => {
     if (run.isInterrupted) {
-      run.tellWhatIsLeft();
+      run.printUndoCommands();
       process.exit(INTERRUPTED);
     }
     run.isInterrupted = true;
@@ -92,8 +92,8 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
   }
   if (evidence === null || run.isInterrupted) return null;
   note(`checking ${evidence.history.operations.length} operations`);
-  const mishaps = [...evidence.mishaps, ...run.leftOver.map((command) => `not undone: ${command}`)];
-  const story = reportOf(evidence, judgeFromOutside({ ...evidence, mishaps }));
+  const errors = [...evidence.errors, ...run.leftOver.map((command) => `not undone: ${command}`)];
+  const story = reportOf(evidence, judgeFromOutside({ ...evidence, errors }));
   const { seconds, seed, faults, workloads, folder } = options;
   const availability = faults.length === 0 ? [] : [checkAvailability(story.ranges)];
   const report = {
@@ -130,17 +130,20 @@ class RunOnRunning {
 
   /** The commands that would undo the changes that haven't been undone yet. */
   get leftOver(): string[] {
-    return [...this.faults.owed, ...(this.hasKeys ? [`quorate del --prefix ${this.keys.prefix}`] : [])];
+    return [
+      ...this.faults.pendingUndos,
+      ...(this.hasKeys ? [`quorate del --prefix ${this.keys.prefix}`] : []),
+    ];
   }
 
-  tellWhatIsLeft(): void {
+  printUndoCommands(): void {
     for (const command of this.leftOver) note(`to undo manually: ${command}`);
   }
 
   /** Returns null if the run was interrupted. */
   async play(): Promise<Evidence | null> {
     const { cluster, keys, attempts, nowMs } = this;
-    const first = await cluster.look();
+    const first = await cluster.fetchStatus();
     if (first === null) throw new Error(`no node reports the cluster status: ${cluster.lastFailure}`);
     note(`cluster ${first.clusterId}; all keys of this run begin with ${keys.prefix}`);
     const addresses = await this.respAddresses(first);
@@ -154,7 +157,7 @@ class RunOnRunning {
     const [watched] = await Promise.all([beginWatch(sdk), warmUp(sdk, ranges)]);
 
     this.beganMs = performance.now();
-    const floor: Floor = {
+    const context: ClientContext = {
       history: new History(OPERATIONS_MAX),
       sdk,
       connectResp: async (address) => keys.confineResp(await cluster.connectResp(address)),
@@ -167,17 +170,17 @@ class RunOnRunning {
     const options = { nodes, seconds, seed, faults: [], workloads, evicts: false, bug: null, note };
     const prng = new Prng(seed);
     const watch = new Watch({ addresses: () => cluster.endpoints, pids: () => [], nowMs }, cluster.control);
-    const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
+    const watcher = new KeyWatcher(context, watched, prng.stream('watcher'));
     this.watcher = watcher;
     const clients = [
       watch.run(),
       watcher.run(),
-      pulse(floor, ranges),
-      ...workersOf(floor, prng, options)
+      pulse(context, ranges),
+      ...workersOf(context, prng, options)
         .filter((worker) => addresses.length > 0 || worker instanceof SdkWorker)
         .map((worker) => worker.run()),
       ...addresses.map((_, i) =>
-        new ImpatientReader(floor, tagsOf(ranges), prng.stream(`reader ${i}`), i).run(),
+        new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${i}`), i).run(),
       ),
     ].map((client) => attempts.run('a client', client));
     const playing = attempts.run('injecting faults', this.faults.run(kinds, prng.stream('faults')));
@@ -185,12 +188,12 @@ class RunOnRunning {
       note(`clients are running for ${seconds} s: inject your faults, and repair them before the end`);
 
     await this.untilOver();
-    if (this.isInterrupted) floor.isOver = true;
+    if (this.isInterrupted) context.isOver = true;
     await playing;
-    floor.isOver = true;
+    context.isOver = true;
     watch.end();
     // A stalled node would block some clients forever.
-    if ((await attempts.run('stopping the clients', Promise.all(clients), LOOK_MS)) === null)
+    if ((await attempts.run('stopping the clients', Promise.all(clients), INSPECTION_MS)) === null)
       cluster.disconnect();
     const durationMs = nowMs();
     for (const kind of kinds)
@@ -201,27 +204,30 @@ class RunOnRunning {
     if (this.isInterrupted) return null;
 
     note('waiting for the cluster to settle, then running the final reads');
-    const last = await this.look('settling', () => this.atRest(first));
-    const lastReads = await this.look('running the final reads', () => readLastly(floor, () => this.members()));
-    const told = await this.look('catching up with the watch', () => watcher.finish());
-    const events = told?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
+    const last = await this.inspect('settling', () => this.atRest(first));
+    const lastReads = await this.inspect('running the final reads', () =>
+      runFinalReads(context, () => this.members()),
+    );
+    const result = await this.inspect('catching up with the watch', () => watcher.finish());
+    const events =
+      result?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
     return {
       ...{
         options,
-        history: floor.history,
+        history: context.history,
         ranges,
         faults: this.faults.played,
         watch,
         durationMs,
         lastReads,
       },
-      keyWatch: told && { writes: told.writes, events },
+      keyWatch: result && { writes: result.writes, events },
       cluster: last,
-      zombies: await this.look('checking for zombie replicas', () => this.zombies()),
-      differences: await this.look('comparing replicas', () =>
+      zombies: await this.inspect('checking for zombie replicas', () => this.zombies()),
+      differences: await this.inspect('comparing replicas', () =>
         cluster.verify(shardsWithSlots((last ?? first).shards).map(({ id }) => id)),
       ),
-      mishaps: attempts.mishaps,
+      errors: attempts.errors,
       ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
       ...{ bank: null, appends: null, locks: null, sockets: [], disks: null, logFiles: [] },
     };
@@ -234,19 +240,19 @@ class RunOnRunning {
       return true;
     };
     this.hasKeys = (await this.attempts.run('deleting the keys', deleteKeys())) === null;
-    this.tellWhatIsLeft();
+    this.printUndoCommands();
     this.cluster.close();
     await this.sdk.close();
   }
 
-  private async look<T>(what: string, work: () => Promise<T>): Promise<T | null> {
-    return this.isInterrupted ? null : this.attempts.run(what, work(), LOOK_MS);
+  private async inspect<T>(what: string, work: () => Promise<T>): Promise<T | null> {
+    return this.isInterrupted ? null : this.attempts.run(what, work(), INSPECTION_MS);
   }
 
   /** If an administrator turns off `chaos.allowed`, the run ends as it does on Ctrl-C. */
   private async untilOver(): Promise<void> {
     while (this.nowMs() < this.options.seconds * 1000 && !this.isInterrupted) {
-      await sleep(LOOK_AGAIN_MS);
+      await sleep(POLL_MS);
       if ((await this.cluster.setting('chaos.allowed')) !== 'off') continue;
       note('chaos.allowed was turned off: undoing the faults and deleting the keys');
       this.isInterrupted = true;
@@ -290,12 +296,12 @@ class RunOnRunning {
   private async atRest(first: ClusterResponse): Promise<ClusterResponse> {
     let last = first;
     const isAtRest = async (): Promise<boolean> => {
-      const seen = await this.cluster.look();
+      const seen = await this.cluster.fetchStatus();
       if (seen === null) return this.isInterrupted;
       last = { ...seen, plans: seen.plans.filter(({ id }) => !first.plans.some((old) => old.id === id)) };
       return this.isInterrupted || last.plans.every(isEnded);
     };
-    await until(isAtRest, 'every plan has finished', LOOK_MS);
+    await until(isAtRest, 'every plan has finished', INSPECTION_MS);
     return last;
   }
 
@@ -304,10 +310,10 @@ class RunOnRunning {
    * late.
    */
   private async zombies(): Promise<string[]> {
-    for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(LOOK_AGAIN_MS)) {
+    for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(POLL_MS)) {
       const found = await this.cluster.zombies();
       if (found.length === 0 || this.isInterrupted || this.nowMs() > endMs) return found;
-      if ((await this.cluster.look())?.plans.some(({ state }) => state === 'running'))
+      if ((await this.cluster.fetchStatus())?.plans.some(({ state }) => state === 'running'))
         endMs = this.nowMs() + ZOMBIE_MS;
     }
   }

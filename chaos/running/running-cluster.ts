@@ -70,7 +70,7 @@ export class RunningCluster {
     return null;
   }
 
-  look(): Promise<ClusterResponse | null> {
+  fetchStatus(): Promise<ClusterResponse | null> {
     return this.askAny('cluster', { forwarded: false });
   }
 
@@ -93,7 +93,7 @@ export class RunningCluster {
 
   /** Describes the outdated state that nodes currently have. */
   async zombies(): Promise<string[]> {
-    const seen = await this.look();
+    const seen = await this.fetchStatus();
     if (seen === null) return ['no node reports the cluster status'];
     const nodes: NodeStatus[] = [];
     for (const { id, state, addresses } of seen.nodes) {

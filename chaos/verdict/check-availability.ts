@@ -8,20 +8,20 @@ import type { OneFaultOutage, Outage, RangeReport, ReportedFault } from '../repo
 import { describeSlots } from '../slot-ranges.js';
 import { firstFew, type Check } from './check.js';
 
-const AWAY_MS_MAX = 10_000;
+const OUTAGE_MS_MAX = 10_000;
 
 /** The range's outages during which a majority of its shard's replicas was healthy. */
-export function owedOutages({ outages }: Pick<RangeReport, 'outages'>): Outage[] {
-  return outages.filter(({ hurt, replicas }) => hurt * 2 < replicas);
+export function outagesWithQuorum({ outages }: Pick<RangeReport, 'outages'>): Outage[] {
+  return outages.filter(({ faulty, replicas }) => faulty * 2 < replicas);
 }
 
-/** The longest result of `owedOutages` that overlaps exactly one fault, or null if there is none. */
+/** The longest result of `outagesWithQuorum` that overlaps exactly one fault, or null if there is none. */
 export function longestOfOneFault(
   ranges: readonly Pick<RangeReport, 'outages'>[],
   faults: readonly ReportedFault[],
 ): OneFaultOutage | null {
   const found = ranges.flatMap((range) =>
-    owedOutages(range).flatMap((longest): OneFaultOutage[] => {
+    outagesWithQuorum(range).flatMap((longest): OneFaultOutage[] => {
       const [fault, ...others] = during(faults, longest);
       return fault === undefined || others.length > 0 ? [] : [{ longest, fault }];
     }),
@@ -31,16 +31,16 @@ export function longestOfOneFault(
 
 export function checkAvailability(ranges: readonly Omit<RangeReport, 'longest' | 'leaders'>[]): Check {
   const stuck = ranges.flatMap((range) =>
-    owedOutages(range)
-      .filter((outage) => lengthOf(outage) > AWAY_MS_MAX)
+    outagesWithQuorum(range)
+      .filter((outage) => lengthOf(outage) > OUTAGE_MS_MAX)
       .map((outage) => {
         const [seconds, fromSeconds] = [lengthOf(outage), outage.fromMs].map((ms) => Math.round(ms / 1000));
-        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s starting at ${fromSeconds} s, with ${outage.hurt} of its ${outage.replicas} replicas affected`;
+        return `shard ${outage.shard} accepted no writes to ${describeSlots(range)} for ${seconds} s starting at ${fromSeconds} s, with ${outage.faulty} of its ${outage.replicas} replicas affected`;
       }),
   );
   return {
     name: 'availability',
-    holds: `no shard was unavailable for ${AWAY_MS_MAX / 1000} s while a majority of its replicas were healthy`,
+    holds: `no shard was unavailable for ${OUTAGE_MS_MAX / 1000} s while a majority of its replicas were healthy`,
     problems: firstFew(stuck),
   };
 }

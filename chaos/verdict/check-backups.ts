@@ -8,7 +8,7 @@
 import { checkHistory } from '../history/check-history.js';
 import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
 import type { RecordedOperation } from '../history/history-record.js';
-import { toldValue } from '../clients/values.js';
+import { recordedValue } from '../clients/values.js';
 import { twinOf, workloadOf } from '../clients/workloads.js';
 import { elementsOf, type AppendFindings } from './check-appends.js';
 import { auditProblems, BRANCHES } from './check-bank.js';
@@ -126,7 +126,7 @@ function readOf(key: string, { callNs, returnNs, values }: RestoredCut, number: 
       order: 'none',
     },
     status: 'ok',
-    output: values.has(key) ? toldValue(String(values.get(key))) : null,
+    output: values.has(key) ? recordedValue(String(values.get(key))) : null,
     version: undefined,
     returnNs,
   };

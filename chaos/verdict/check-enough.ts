@@ -74,7 +74,10 @@ export function checkEnough(
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
   const problems = [...rates]
     .filter(([name, rate]) => rate < (name === 'large' ? LARGE_SHARE_MIN : SHARE_MIN))
-    .map(([name, rate]) => `the "${name}" workload had only ${rate.toFixed(1)} acknowledged operations per second`);
+    .map(
+      ([name, rate]) =>
+        `the "${name}" workload had only ${rate.toFixed(1)} acknowledged operations per second`,
+    );
   if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
     problems.push(`only ${nearHits} near hits relied on the watch`);
   if (events < (WATCH_EVENTS_MIN * durationMs) / 1000)

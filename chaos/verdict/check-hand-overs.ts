@@ -4,7 +4,7 @@
  */
 import { isHandOverFault } from '../cluster/hand-overs.js';
 import { during } from '../report/outages.js';
-import { hurtsNode, type ReportedFault } from '../report/reported-outages.js';
+import { affectsNode, type ReportedFault } from '../report/reported-outages.js';
 import type { PlanSpan } from '../report/story.js';
 import type { Check } from './check.js';
 
@@ -17,7 +17,7 @@ const ABORTED_MAX = 5;
 export function checkHandOvers(plans: readonly PlanSpan[], faults: readonly ReportedFault[]): Check {
   const handOvers = plans.filter(({ kind }) => isHandOverFault(kind));
   const aborted = handOvers.filter(({ state }) => state === 'aborted').length;
-  const overlapped = handOvers.filter((plan) => during(faults, plan).some(hurtsNode)).length;
+  const overlapped = handOvers.filter((plan) => during(faults, plan).some(affectsNode)).length;
   return {
     name: 'hand-overs',
     holds: `${handOvers.length} splits, merges and slot moves ran, ${overlapped} of them during a node fault, and ${aborted} were aborted`,

@@ -46,7 +46,9 @@ export function checkHandles(
   );
   for (const { node, before, after } of sockets)
     if (after > before + SOCKETS_MORE_MAX)
-      problems.push(`node ${node} has ${after} connections after all clients left; it started with ${before}`);
+      problems.push(
+        `node ${node} has ${after} connections after all clients left; it started with ${before}`,
+      );
   return {
     name: 'handles',
     holds: `no node had more than ${worst}, and connections closed when their clients left`,

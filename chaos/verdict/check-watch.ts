@@ -19,13 +19,14 @@ export function checkWatch(
   for (const { shard, version, key, atMs } of events) {
     const last = lastOfShard.get(shard) ?? 0;
     if (key === null) gaps.push({ shard, version, key, atMs, after: last });
-    else if (version <= last) problems.push(`shard ${shard} delivered version ${version} (${key}) after ${last}`);
+    else if (version <= last)
+      problems.push(`shard ${shard} delivered version ${version} (${key}) after ${last}`);
     else if (version <= (lastOfKey.get(key) ?? 0))
       problems.push(`version ${version} of ${key} came after ${lastOfKey.get(key)}`);
     lastOfShard.set(shard, version);
     lastOfKey.set(key, version);
   }
-  const told = new Set(events.map(nameOf));
+  const delivered = new Set(events.map(nameOf));
   const isExcused = (write: WatchedWrite): boolean => {
     const { key, version, fromMs } = write;
     const next = events.find((event) => event.key === key && event.version > version);
@@ -38,7 +39,7 @@ export function checkWatch(
     });
   };
   for (const write of writes)
-    if (!told.has(nameOf(write)) && !isExcused(write))
+    if (!delivered.has(nameOf(write)) && !isExcused(write))
       problems.push(
         `${nameOf(write)} (shard ${shardsOf(write.key, write).join(' or ')}) was acknowledged, but never delivered`,
       );

@@ -51,7 +51,7 @@ export function judge(run: Evidence): Check[] {
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
-  if (options.faults.some(isHandOverFault)) checks.push(checkHandOvers(plansOf(watch.looks), run.faults));
+  if (options.faults.some(isHandOverFault)) checks.push(checkHandOvers(plansOf(watch.samples), run.faults));
   if (cluster !== null && disks !== null) checks.push(checkDisks(cluster.shards, disks));
   checks.push(
     checkMemory(watch.usage, memoryMaxBytes(options)),
@@ -92,7 +92,7 @@ export function judgeFromOutside(run: Evidence): Check[] {
 
 function checkWatchOf(findings: WatchFindings, { watch }: Pick<Evidence, 'watch'>): Check {
   return checkWatch(findings, (key, span) =>
-    groupsServing(slotOf(key), watch.looks, span).filter((id) => id > 0),
+    groupsServing(slotOf(key), watch.samples, span).filter((id) => id > 0),
   );
 }
 
@@ -147,16 +147,17 @@ export function checkPlans(plans: readonly PlanInfo[]): Check {
 }
 
 /** A fault that failed partway has no end time, for example if a node didn't come back. */
-export function checkCourse({ faults, mishaps }: Pick<Evidence, 'faults' | 'mishaps'>): Check {
+export function checkCourse({ faults, errors }: Pick<Evidence, 'faults' | 'errors'>): Check {
   const endless = faults.filter(({ untilMs }) => untilMs === 0);
   return {
     name: 'course',
     holds: `all ${faults.length} faults ended, and every node came back`,
     problems: firstFew([
       ...endless.map(
-        ({ kind, node, fromMs }) => `${kind} of node ${node}, which started at ${Math.round(fromMs / 1000)} s, never ended`,
+        ({ kind, node, fromMs }) =>
+          `${kind} of node ${node}, which started at ${Math.round(fromMs / 1000)} s, never ended`,
       ),
-      ...mishaps,
+      ...errors,
     ]),
   };
 }

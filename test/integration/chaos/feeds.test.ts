@@ -3,7 +3,7 @@ import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
-import { doorOf, type FeedResponse } from '../../../chaos/feeds/feed-calls.js';
+import { feedSocketPath, type FeedResponse } from '../../../chaos/feeds/feed-calls.js';
 import { makeFeedBuild } from '../../../chaos/feeds/feed-build.js';
 import { FeedReaderOfShard, FeedReaders } from '../../../chaos/feeds/feed-readers.js';
 import {
@@ -66,7 +66,7 @@ it('reject a feed that skips an event', async () => {
   const server = net.createServer((socket) => {
     socket.once('data', () => socket.write(`${JSON.stringify(response)}\n`));
   });
-  await new Promise<void>((resolve) => server.listen(doorOf(folder), resolve));
+  await new Promise<void>((resolve) => server.listen(feedSocketPath(folder), resolve));
   const reader = new FeedReaderOfShard(1, () => [folder], new Prng(1));
   await reader.run(() => false);
   server.close();

@@ -157,7 +157,7 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
     if (answer === null) throw new Error(admin.lastFailure);
     return answer;
   };
-  const look = async (): Promise<ClusterResponse> => answered(await admin.look());
+  const look = async (): Promise<ClusterResponse> => answered(await admin.fetchStatus());
   const errors: unknown[] = [];
   const clients = await connectClients(nodes, errors);
   const sleeper = new Redis(nodes[0]?.ports.resp ?? 0, '127.0.0.1');

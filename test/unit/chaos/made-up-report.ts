@@ -10,17 +10,17 @@ export function madeUpReport(more: Partial<Report> = {}): Report {
     seed: 7,
     nodes: 3,
     durationMs,
-    hurtMs: 24_000,
+    faultsMs: 24_000,
     repeat: 'npm run chaos -- --seed 7',
     checks: [{ name: 'sets', holds: 'all 12 acknowledged members are there', problems: [] }],
     seconds: Array.from({ length: SECONDS }, (_, i) => {
-      const isHurt = i >= 8 && i < 11;
+      const isFaulty = i >= 8 && i < 11;
       return {
-        acknowledged: isHurt ? 300 : 1200 + 40 * (i % 5),
-        refused: isHurt ? 90 : 0,
-        unknown: isHurt ? 20 : 0,
-        p50Ms: isHurt ? 9 : 4,
-        p99Ms: isHurt ? 1800 : 22 + (i % 7),
+        acknowledged: isFaulty ? 300 : 1200 + 40 * (i % 5),
+        rejected: isFaulty ? 90 : 0,
+        unknown: isFaulty ? 20 : 0,
+        p50Ms: isFaulty ? 9 : 4,
+        p99Ms: isFaulty ? 1800 : 22 + (i % 7),
       };
     }),
     faults: [
@@ -29,7 +29,7 @@ export function madeUpReport(more: Partial<Report> = {}): Report {
       { kind: 'migrate', node: 0, fromMs: 14_000, untilMs: 14_100 },
     ],
     oneFault: {
-      longest: { shard: 2, fromMs: 8_000, untilMs: 9_600, replicas: 3, hurt: 1 },
+      longest: { shard: 2, fromMs: 8_000, untilMs: 9_600, replicas: 3, faulty: 1 },
       fault: { kind: 'kill', node: 2, fromMs: 8_000, untilMs: 12_500 },
     },
     plans: [{ id: 1, kind: 'migrate', node: 0, state: 'done', shards: [4], fromMs: 14_000, untilMs: 19_000 }],
@@ -37,7 +37,7 @@ export function madeUpReport(more: Partial<Report> = {}): Report {
       const isHit = i === 1;
       const longest = {
         ...(isHit ? { fromMs: 8_000, untilMs: 9_600 } : { fromMs: 3_000, untilMs: 3_150 }),
-        ...{ shard: i + 1, replicas: 3, hurt: isHit ? 1 : 0 },
+        ...{ shard: i + 1, replicas: 3, faulty: isHit ? 1 : 0 },
       };
       const first = (i % 3) + 1;
       return {

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 
 import { BUGS, PLANTED_BUGS } from '../../../chaos/bugs/planted-bugs.js';
-import { TELL_EVICTIONS } from '../../../chaos/cluster/evictions.js';
+import { RECORD_EVICTIONS } from '../../../chaos/cluster/evictions.js';
 import { edited } from '../../../chaos/processes/edited-build.js';
 
 it.each(BUGS)('%s', (bug) => {
@@ -10,5 +10,5 @@ it.each(BUGS)('%s', (bug) => {
 });
 
 it('the code that reports evictions', () => {
-  expect(edited(TELL_EVICTIONS)).toContain(TELL_EVICTIONS.to);
+  expect(edited(RECORD_EVICTIONS)).toContain(RECORD_EVICTIONS.to);
 });

@@ -1,10 +1,10 @@
 /** How a report is built from histories and cluster samples, and its human-readable summary. */
 import { expect, test } from 'vitest';
 
-import { availabilityOf, during, hurtAtOnce, lengthOf } from '../../../chaos/report/outages.js';
+import { availabilityOf, during, maxFaultyAtOnce, lengthOf } from '../../../chaos/report/outages.js';
 import { hasPassed } from '../../../chaos/report/report.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
-import { groupsServing, homesOf, plansOf, reignsOf } from '../../../chaos/report/story.js';
+import { groupsServing, replicaNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/story.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-answers.js';
@@ -32,9 +32,9 @@ test('each second has the operations that completed in it, and their latency', (
     told('get', 'a', [9_000, 9_100]), // after the run
   ];
   expect(secondsOf(operations, 3)).toEqual([
-    { acknowledged: 2, refused: 0, unknown: 0, p50Ms: 30, p99Ms: 30 },
-    { acknowledged: 1, refused: 1, unknown: 1, p50Ms: 200, p99Ms: 200 },
-    { acknowledged: 0, refused: 0, unknown: 0, p50Ms: null, p99Ms: null },
+    { acknowledged: 2, rejected: 0, unknown: 0, p50Ms: 30, p99Ms: 30 },
+    { acknowledged: 1, rejected: 1, unknown: 1, p50Ms: 200, p99Ms: 200 },
+    { acknowledged: 0, rejected: 0, unknown: 0, p50Ms: null, p99Ms: null },
   ]);
 });
 
@@ -65,10 +65,10 @@ test('a fault belongs to a pause if they overlap in time', () => {
 test('only faults that were active at the same moment of a pause count as simultaneous', () => {
   const fault = (node: number, fromMs: number, untilMs: number) => ({ node, fromMs, untilMs });
   const faults = [fault(1, 0, 20), fault(2, 15, 30), fault(3, 25, 40), fault(4, 15, 20), fault(2, 16, 18)];
-  expect(hurtAtOnce([1, 2, 3], faults, { fromMs: 10, untilMs: 50 })).toBe(2);
-  expect(hurtAtOnce([1, 2, 3], faults, { fromMs: 10, untilMs: 14 })).toBe(1);
-  expect(hurtAtOnce([1, 2, 3], faults, { fromMs: 40, untilMs: 50 })).toBe(0);
-  expect(hurtAtOnce([5], faults, { fromMs: 0, untilMs: 50 })).toBe(0);
+  expect(maxFaultyAtOnce([1, 2, 3], faults, { fromMs: 10, untilMs: 50 })).toBe(2);
+  expect(maxFaultyAtOnce([1, 2, 3], faults, { fromMs: 10, untilMs: 14 })).toBe(1);
+  expect(maxFaultyAtOnce([1, 2, 3], faults, { fromMs: 40, untilMs: 50 })).toBe(0);
+  expect(maxFaultyAtOnce([5], faults, { fromMs: 0, untilMs: 50 })).toBe(0);
 });
 
 test('a shard is located where it was last seen', () => {
@@ -77,12 +77,12 @@ test('a shard is located where it was last seen', () => {
     const replicas = [{ replica: 1, node, isLearner: false }];
     return { ...cluster, shards: cluster.shards.map((shard) => ({ ...shard, replicas })) };
   };
-  const looks = [
+  const samples = [
     { atMs: 1_000, cluster: at(7) },
     { atMs: 2_000, cluster: null },
     { atMs: 3_000, cluster: at(8) },
   ];
-  expect([500, 2_500, 3_000].map((atMs) => homesOf(1, looks, atMs))).toEqual([[7], [7], [8]]);
+  expect([500, 2_500, 3_000].map((atMs) => replicaNodesOf(1, samples, atMs))).toEqual([[7], [7], [8]]);
 });
 
 test('leaders are reported as observed, and as unknown while no node was reachable', () => {
@@ -90,11 +90,11 @@ test('leaders are reported as observed, and as unknown while no node was reachab
     const cluster = makeCluster();
     return { ...cluster, shards: cluster.shards.map((shard) => ({ ...shard, leader })) };
   };
-  const looks = [1, 1, null, 2].map((leader, i) => ({
+  const samples = [1, 1, null, 2].map((leader, i) => ({
     atMs: i * 1000,
     cluster: leader === null ? null : led(leader),
   }));
-  expect(reignsOf(1, looks, 3_500)).toEqual([
+  expect(leadershipsOf(1, samples, 3_500)).toEqual([
     { node: 1, fromMs: 0, untilMs: 2_000 },
     { node: 0, fromMs: 2_000, untilMs: 3_000 },
     { node: 2, fromMs: 3_000, untilMs: 3_500 },
@@ -103,7 +103,7 @@ test('leaders are reported as observed, and as unknown while no node was reachab
 
 test('plans are tracked from first sight to their end, even if they start and finish between two samples', () => {
   const moves = [makeMove(2)];
-  const looks = [
+  const samples = [
     { atMs: 0, cluster: makeCluster() },
     { atMs: 1_000, cluster: makeCluster({ plans: [makePlan(1, { moves })] }) },
     {
@@ -117,7 +117,7 @@ test('plans are tracked from first sight to their end, even if they start and fi
     },
     { atMs: 3_000, cluster: makeCluster({ plans: [makePlan(1, { moves, state: 'done' })] }) },
   ];
-  expect(plansOf(looks).map(({ id, fromMs, untilMs, shards }) => [id, fromMs, untilMs, shards])).toEqual([
+  expect(plansOf(samples).map(({ id, fromMs, untilMs, shards }) => [id, fromMs, untilMs, shards])).toEqual([
     [1, 1_000, 2_000, [2]],
     [2, 1_700, 2_000, [2]],
   ]);
@@ -138,11 +138,11 @@ test('a slot depends on both shards and the meta group only around its hand-over
     ...cluster,
     shards: cluster.shards.map((shard) => (shard.id === 1 ? { ...shard, id: 9 } : shard)),
   };
-  const looks = [cluster, cluster, cluster, null, moved, moved, moved].map((seen, i) => ({
+  const samples = [cluster, cluster, cluster, null, moved, moved, moved].map((seen, i) => ({
     atMs: i * 1000,
     cluster: seen,
   }));
-  const at = (slot: number, fromMs: number) => groupsServing(slot, looks, { fromMs, untilMs: fromMs + 10 });
+  const at = (slot: number, fromMs: number) => groupsServing(slot, samples, { fromMs, untilMs: fromMs + 10 });
   expect([at(0, 500), at(0, 3_500), at(0, 5_500)]).toEqual([[1], [1, 9, 0], [9]]);
   expect(at(16_383, 3_500)).toHaveLength(1);
 });

@@ -56,7 +56,7 @@ function silentCluster(): { stage: Stage; seen: () => ClusterResponse; actions: 
   };
   const cluster = {
     ask,
-    look: () => Promise.resolve(seen()),
+    fetchStatus: () => Promise.resolve(seen()),
     lastFailure: 'no answer',
   } as unknown as Stage['cluster'];
   return {
@@ -81,5 +81,5 @@ test.each([
   const before = seen();
   const faults = new OutsideFaults(stage);
   await faults.play(kind, before, new Prng(1));
-  expect([actions, seen(), faults.owed.size]).toEqual([expected, before, 0]);
+  expect([actions, seen(), faults.pendingUndos.size]).toEqual([expected, before, 0]);
 });

@@ -250,7 +250,9 @@ test('large values are rare, but there must be some', () => {
   const problems = (...steps: readonly Step[]): readonly string[] =>
     checkEnough(historyOf(steps).operations, ['register', 'large'], 10_000, WATCHED).problems;
   expect(problems(large, ...small)).toEqual([]);
-  expect(problems(...small)).toEqual(['the "large" workload had only 0.0 acknowledged operations per second']);
+  expect(problems(...small)).toEqual([
+    'the "large" workload had only 0.0 acknowledged operations per second',
+  ]);
 });
 
 test('a run with few near hits that relied on the watch, or with few events, is rejected', () => {
@@ -312,10 +314,10 @@ test('a watch that repeats a change, or leaves one out without a resync that cov
 });
 
 test('a long stall of a shard is rejected if most of its replicas were healthy', () => {
-  const outage = { shard: 4, fromMs: 5_000, untilMs: 15_001, replicas: 3, hurt: 1 };
+  const outage = { shard: 4, fromMs: 5_000, untilMs: 15_001, replicas: 3, faulty: 1 };
   const problems = (...outages: (typeof outage)[]): readonly string[] =>
     checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
-  expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, hurt: 2 })).toEqual([]);
+  expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, faulty: 2 })).toEqual([]);
   expect(problems(outage)).toEqual([
     'shard 4 accepted no writes to slots 0-99 for 10 s starting at 5 s, with 1 of its 3 replicas affected',
   ]);
@@ -325,12 +327,12 @@ test('the longest single-fault outage is one with no other active fault and most
   const kill = { kind: 'kill', node: 1, fromMs: 1_000, untilMs: 4_000 };
   const pause = { kind: 'pause', node: 2, fromMs: 10_000, untilMs: 20_000 };
   const faults = [kill, pause, { kind: 'slow-net', node: 0, fromMs: 14_000, untilMs: 15_000 }];
-  const outage = (fromMs: number, untilMs: number, hurt = 1) => ({
+  const outage = (fromMs: number, untilMs: number, faulty = 1) => ({
     shard: 4,
     fromMs,
     untilMs,
     replicas: 3,
-    hurt,
+    faulty,
   });
   const shards = [
     { outages: [outage(1_500, 3_000), outage(10_000, 14_500), outage(30_000, 39_000, 0)] },
@@ -351,11 +353,12 @@ test('a run in which every hand-over was aborted is rejected', () => {
 
 test('a fault that never ended and any other error during the run are problems', () => {
   const ended = { kind: 'kill', node: 1, fromMs: 1_000, untilMs: 2_000 } as const;
-  expect(checkCourse({ faults: [ended], mishaps: [] }).problems).toEqual([]);
+  expect(checkCourse({ faults: [ended], errors: [] }).problems).toEqual([]);
   const endless = { ...ended, node: 2, untilMs: 0 };
-  expect(checkCourse({ faults: [ended, endless], mishaps: ['a client was told nonsense'] }).problems).toEqual(
-    ['kill of node 2, which started at 1 s, never ended', 'a client was told nonsense'],
-  );
+  expect(checkCourse({ faults: [ended, endless], errors: ['a client was told nonsense'] }).problems).toEqual([
+    'kill of node 2, which started at 1 s, never ended',
+    'a client was told nonsense',
+  ]);
 });
 
 test('feeds with a gap are rejected, and so are feeds that nobody read or compared', () => {

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
 import { drawConsistency } from '../../../chaos/clients/read-consistency.js';
-import { largeValue, toldValue, VALUE_BYTES_MAX } from '../../../chaos/clients/values.js';
-import { draw, type Asked } from '../../../chaos/clients/workloads.js';
+import { largeValue, recordedValue, VALUE_BYTES_MAX } from '../../../chaos/clients/values.js';
+import { draw, type ClientRequest } from '../../../chaos/clients/workloads.js';
 
 test('every consistency level is requested, and stale reads use several bounds', () => {
   const prng = new Prng(1);
@@ -19,11 +19,11 @@ test('every consistency level is requested, and stale reads use several bounds',
 test('large values have the requested length and a small unique marker', () => {
   const value = largeValue('1.1', 100_000);
   expect(value).toHaveLength(100_000);
-  expect(toldValue(value).length).toBeLessThan(60);
+  expect(recordedValue(value).length).toBeLessThan(60);
   const swapped = value.slice(4096, 8192) + value.slice(0, 4096) + value.slice(8192);
   const others = [swapped, value.slice(1), largeValue('1.2', 100_000)];
-  expect(new Set([value, ...others].map(toldValue)).size).toBe(4);
-  expect(toldValue('1.1')).toBe('1.1');
+  expect(new Set([value, ...others].map(recordedValue)).size).toBe(4);
+  expect(recordedValue('1.1')).toBe('1.1');
 });
 
 test('values are written up to the largest size that servers accept', () => {
@@ -32,7 +32,7 @@ test('values are written up to the largest size that servers accept', () => {
   const sizes: number[] = [];
   for (let i = 0; i < 60; i++) {
     const drawer = { prng, nowMs: 0, unique: () => `${++count}`, versionOf: () => undefined };
-    const { op, text }: Asked = draw('large', drawer);
+    const { op, text }: ClientRequest = draw('large', drawer);
     if (op === 'put') sizes.push(text?.length ?? 0);
   }
   expect(Math.max(...sizes)).toBe(VALUE_BYTES_MAX);

@@ -41,7 +41,7 @@ export async function startQuorate(sandbox: Sandbox, fault: Fault, library: Queu
   async function findLeader(): Promise<number> {
     let leader = 0;
     await until(async () => {
-      leader = (await cluster.look())?.shards.find(({ id }) => id === shard)?.leader ?? 0;
+      leader = (await cluster.fetchStatus())?.shards.find(({ id }) => id === shard)?.leader ?? 0;
       return leader !== 0;
     }, `shard ${shard} has a leader`);
     return leader;
@@ -84,7 +84,7 @@ export async function startQuorate(sandbox: Sandbox, fault: Fault, library: Queu
       return async () => {
         await (fault === 'kill' ? kill(victim) : partition(victim));
         await cluster.settle();
-        const [problem] = [...cluster.mishaps, ...cluster.machineFailures()];
+        const [problem] = [...cluster.errors, ...cluster.machineFailures()];
         if (problem !== undefined) throw new Error(problem);
         return `node ${victim}, ${roles.join(' and ')}`;
       };

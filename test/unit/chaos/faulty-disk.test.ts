@@ -5,15 +5,15 @@ import path from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
-import { WELL, type Ailments } from '../../../chaos/cluster/ailments.js';
+import { NO_FAULTS, type NodeFaults } from '../../../chaos/cluster/node-faults.js';
 import { cutPower, DurableNotes, storeLogs } from '../../../chaos/cluster/durable-notes.js';
-import { AilingDisk, type Level } from '../../../chaos/preload/ailing-disk.js';
+import { FaultyDisk, type Level } from '../../../chaos/preload/faulty-disk.js';
 
 const { O_CREAT, O_DSYNC, O_RDWR, O_TRUNC } = nodeFs.constants;
 
 let folder: string;
 let data: string;
-let ailments: Ailments;
+let faults: NodeFaults;
 let fs: typeof nodeFs;
 let notes: DurableNotes;
 /** A per-test subclass, so that other tests and files keep the original classic-level. */
@@ -23,13 +23,13 @@ beforeEach(() => {
   folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-disk-'));
   data = path.join(folder, 'n1');
   mkdirSync(data);
-  ailments = WELL;
+  faults = NO_FAULTS;
   fs = { ...nodeFs };
   notes = new DurableNotes(data);
-  const disk = new AilingDisk(data, notes, () => ailments);
-  disk.hurtFiles(fs);
+  const disk = new FaultyDisk(data, notes, () => faults);
+  disk.interceptFiles(fs);
   OwnLevel = class extends ClassicLevel<string, string> {};
-  disk.hurtStores(OwnLevel.prototype as unknown as Level);
+  disk.interceptStores(OwnLevel.prototype as unknown as Level);
 });
 afterEach(() => {
   vi.restoreAllMocks();
@@ -53,10 +53,10 @@ describe('files', () => {
   it('are full when the space is used up, and have free space again later', async () => {
     const file = await opened(`${data}/a`);
     await write(file, 'before ');
-    ailments = { ...WELL, roomBytes: 5 };
+    faults = { ...NO_FAULTS, freeBytes: 5 };
     await write(file, '1234');
     await expect(write(file, '56')).rejects.toMatchObject({ code: 'ENOSPC', syscall: 'write' });
-    ailments = WELL;
+    faults = NO_FAULTS;
     await write(file, '56');
     await told((done) => fs.close(file, done));
     expect(nodeFs.readFileSync(`${data}/a`, 'utf8')).toBe('before 123456');
@@ -64,14 +64,14 @@ describe('files', () => {
 
   it('of others are left alone', async () => {
     const file = await opened(`${folder}/a`);
-    ailments = { ...WELL, roomBytes: 0, holdsSyncs: true };
+    faults = { ...NO_FAULTS, freeBytes: 0, holdsSyncs: true };
     await write(file, 'written');
     await told((done) => fs.fdatasync(file, done));
     await told((done) => fs.close(file, done));
   });
 
   it('report how little space is left', async () => {
-    ailments = { ...WELL, roomBytes: 100_000 };
+    faults = { ...NO_FAULTS, freeBytes: 100_000 };
     const facts = await told<nodeFs.StatsFs>((done) => fs.statfs(data, done));
     expect((facts?.bavail ?? 0) * (facts?.bsize ?? 0)).toBeLessThanOrEqual(100_000);
   });
@@ -118,18 +118,18 @@ describe('in-place writes', () => {
   it('with O_DSYNC are durable when they return, and hang while fsyncs do', async () => {
     file = await opened(`${data}/journal`, O_DSYNC);
     await write(file, 'aa', 0);
-    ailments = { ...WELL, holdsSyncs: true };
+    faults = { ...NO_FAULTS, holdsSyncs: true };
     const late = write(file, 'bb', 2);
     await expect.poll(content).toBe('aabb....');
     cutPower(data, () => 0);
-    ailments = WELL;
+    faults = NO_FAULTS;
     await expect(late).rejects.toThrow('never completed');
     expect(content()).toBe('aa......');
   });
 
   it('fail on a full disk', async () => {
     file = await opened(`${data}/journal`, O_DSYNC);
-    ailments = { ...WELL, roomBytes: 0 };
+    faults = { ...NO_FAULTS, freeBytes: 0 };
     await expect(write(file, 'aa', 0)).rejects.toMatchObject({ code: 'ENOSPC' });
   });
 });
@@ -139,12 +139,12 @@ describe('stores', () => {
     const store = new OwnLevel(`${data}/log/state`);
     await store.open();
     await store.batch().put('a', '1').write({ sync: true });
-    ailments = { ...WELL, holdsSyncs: true };
+    faults = { ...NO_FAULTS, holdsSyncs: true };
     const before = sizeOfLog();
     const late = store.batch().put('b', '2').write({ sync: true });
     await expect.poll(sizeOfLog).toBeGreaterThan(before);
     expect(cutPower(data, () => 0).size).toBe(1);
-    ailments = WELL;
+    faults = NO_FAULTS;
     await expect(late).rejects.toThrow('never completed');
     await store.close();
     const after = new ClassicLevel(`${data}/log/state`);
@@ -166,7 +166,7 @@ describe('stores', () => {
   it("report a full disk with LevelDB's message", async () => {
     const store = new OwnLevel(`${data}/log/state`);
     await store.open();
-    ailments = { ...WELL, roomBytes: 0 };
+    faults = { ...NO_FAULTS, freeBytes: 0 };
     const full = store.batch().put('a', '1').write({ sync: true });
     await expect(full).rejects.toThrow(/No space left on device/);
     await store.close();

@@ -4,13 +4,13 @@
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 
-export interface Ailments {
+export interface NodeFaults {
   /** Extra latency for every write and fsync. */
   readonly slowMs: number;
   /** Every new fsync or `O_DSYNC` write hangs until the power cut. Its bytes are written but not durable. */
   readonly holdsSyncs: boolean;
   /** The free disk space. Writes use it up, and each restart resets it. Null means that no limit is imposed. */
-  readonly roomBytes: number | null;
+  readonly freeBytes: number | null;
   /** How far the wall clock is ahead. A negative value means that it is behind. */
   readonly clockAheadMs: number;
   /** The clock's speed relative to real time, starting at the real time `clockSinceMs`. 1 is normal speed. */
@@ -18,25 +18,25 @@ export interface Ailments {
   readonly clockSinceMs: number;
 }
 
-export const WELL: Ailments = {
+export const NO_FAULTS: NodeFaults = {
   slowMs: 0,
   holdsSyncs: false,
-  roomBytes: null,
+  freeBytes: null,
   clockAheadMs: 0,
   clockRate: 1,
   clockSinceMs: 0,
 };
 
-export function ailmentsPath(data: string): string {
-  return `${data}.ailments`;
+export function nodeFaultsPath(data: string): string {
+  return `${data}.faults`;
 }
 
-export function tellAilments(data: string, ailments: Ailments): void {
-  const file = ailmentsPath(data);
-  writeFileSync(`${file}.tmp`, JSON.stringify(ailments));
+export function writeNodeFaults(data: string, faults: NodeFaults): void {
+  const file = nodeFaultsPath(data);
+  writeFileSync(`${file}.tmp`, JSON.stringify(faults));
   renameSync(`${file}.tmp`, file); // so that a partial file is never read
 }
 
-export function readAilments(data: string): Ailments {
-  return JSON.parse(readFileSync(ailmentsPath(data), 'utf8')) as Ailments;
+export function readNodeFaults(data: string): NodeFaults {
+  return JSON.parse(readFileSync(nodeFaultsPath(data), 'utf8')) as NodeFaults;
 }

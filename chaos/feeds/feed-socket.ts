@@ -10,13 +10,13 @@ import { ByteWriter } from '../../src/base/index.js';
 import { EventKind, FeedEvents, Item } from '../../src/kv/index.js';
 import type { FeedReader } from '../../src/group/index.js';
 import type { Node } from '../../src/node/index.js';
-import { doorOf, onLine, type FeedRequest, type FeedResponse, type ToldItem } from './feed-calls.js';
+import { feedSocketPath, onLine, type FeedRequest, type FeedResponse, type FeedItem } from './feed-calls.js';
 
 const CHUNK_BYTES = 65_536;
 const ELSEWHERE: FeedResponse = { kind: 'elsewhere' };
 
-export function openFeedDoor(node: Pick<Node, 'feed'>, dataFolder: string): void {
-  const file = doorOf(dataFolder);
+export function openFeedSocket(node: Pick<Node, 'feed'>, dataFolder: string): void {
+  const file = feedSocketPath(dataFolder);
   rmSync(file, { force: true }); // left over from a killed process
   const server = net.createServer((socket) => {
     socket.on('error', () => undefined); // the harness disconnected
@@ -50,7 +50,7 @@ function takeState(reader: FeedReader): FeedResponse {
 function read(reader: FeedReader, { from, bytesMax }: FeedRequest & { readonly from: object }): FeedResponse {
   const out = new ByteWriter(4096);
   const reply = reader.read(from, bytesMax, out);
-  const items: ToldItem[] = [];
+  const items: FeedItem[] = [];
   const events = new FeedEvents().reset(out.buffer, 0, out.length);
   const item = new Item();
   while (events.next()) {

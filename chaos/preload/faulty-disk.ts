@@ -7,7 +7,7 @@
 import type nodeFs from 'node:fs';
 import { existsSync, fstatSync, readSync } from 'node:fs';
 
-import type { Ailments } from '../cluster/ailments.js';
+import type { NodeFaults } from '../cluster/node-faults.js';
 import { logsOfStore, sizeOf, type DurableNotes } from '../cluster/durable-notes.js';
 
 type Fs = typeof nodeFs;
@@ -23,9 +23,9 @@ export interface Level {
 }
 
 const ENOSPC = -28;
-const HELD_LOOK_MS = 20;
+const HELD_POLL_MS = 20;
 
-export class AilingDisk {
+export class FaultyDisk {
   /** Bytes written since the space limit was set or the process started. */
   private usedBytes = 0;
   /** The last known sizes of LevelDB's logs. */
@@ -36,17 +36,17 @@ export class AilingDisk {
   constructor(
     private readonly data: string,
     private readonly notes: DurableNotes,
-    private readonly ailments: () => Ailments,
+    private readonly faults: () => NodeFaults,
   ) {}
 
   /** Replaces the functions of `fs` with wrappers that inject faults. */
-  hurtFiles(fs: Fs): void {
+  interceptFiles(fs: Fs): void {
     const { notes, files } = this;
     const { open, close, write, fdatasync, fsync, rename, unlink, statfs } = { ...fs };
     const synced = (sync: typeof fsync) => (file: number, done: Callback) => {
       const path = files.get(file)?.path;
       if (path === undefined) return sync(file, done);
-      if (this.ailments().holdsSyncs) return this.hold(done);
+      if (this.faults().holdsSyncs) return this.hold(done);
       const { size } = fstatSync(file); // data written during the sync may or may not be durable
       const { lastOverwrite } = notes;
       this.later(() =>
@@ -79,9 +79,9 @@ export class AilingDisk {
         const { path, isSynced } = opened;
         this.later(() => {
           // In-place writes use space too, as on a copy-on-write file system.
-          if (this.roomBytes() < length) return done(fullFile());
+          if (this.freeBytes() < length) return done(fullFile());
           this.use(length);
-          const isHeld = isSynced && this.ailments().holdsSyncs;
+          const isHeld = isSynced && this.faults().holdsSyncs;
           if (isHeld || !isSynced) this.noteOverwrite(file, path, at, length);
           write(file, bytes, from, length, at, (error, count) => {
             if (error === null && isHeld) return this.hold(done);
@@ -104,7 +104,7 @@ export class AilingDisk {
         }),
       statfs: (path: string, done: Callback) =>
         statfs(path, (error, facts) => {
-          if (!error) facts.bavail = Math.min(facts.bavail, Math.floor(this.roomBytes() / facts.bsize));
+          if (!error) facts.bavail = Math.min(facts.bavail, Math.floor(this.freeBytes() / facts.bsize));
           done(error, facts);
         }),
     };
@@ -112,7 +112,7 @@ export class AilingDisk {
   }
 
   /** Intercepts the batches of every store. */
-  hurtStores(prototype: Level): void {
+  interceptStores(prototype: Level): void {
     const writeBatch = this.writeBatch.bind(this);
     const make = prototype._chainedBatch;
     prototype._chainedBatch = function (this: Level): Batch {
@@ -138,8 +138,8 @@ export class AilingDisk {
     isSynced: boolean,
   ): Promise<void> {
     await new Promise<void>((resolve) => this.later(resolve));
-    if (this.roomBytes() <= 0) throw fullStore(logsOfStore(store).at(-1) ?? store);
-    const isHeld = isSynced && this.ailments().holdsSyncs;
+    if (this.freeBytes() <= 0) throw fullStore(logsOfStore(store).at(-1) ?? store);
+    const isHeld = isSynced && this.faults().holdsSyncs;
     await write(isSynced && !isHeld);
     if (isHeld) await new Promise<never>((_, reject) => this.hold(reject));
     this.noteBatch(store, isSynced);
@@ -164,24 +164,24 @@ export class AilingDisk {
     }
   }
 
-  private roomBytes(): number {
-    const { roomBytes } = this.ailments();
-    return roomBytes === null ? Infinity : Math.max(0, roomBytes - this.usedBytes);
+  private freeBytes(): number {
+    const { freeBytes } = this.faults();
+    return freeBytes === null ? Infinity : Math.max(0, freeBytes - this.usedBytes);
   }
 
   private use(bytes: number): void {
-    this.usedBytes = this.ailments().roomBytes === null ? 0 : this.usedBytes + bytes;
+    this.usedBytes = this.faults().freeBytes === null ? 0 : this.usedBytes + bytes;
   }
 
   private later(run: () => void): void {
-    const { slowMs } = this.ailments();
+    const { slowMs } = this.faults();
     if (slowMs === 0) run();
     else setTimeout(run, slowMs);
   }
 
   /** Hangs until the power cut. If the power cut never comes, the write fails so that it isn't considered durable. */
   private hold(failed: (error: Error) => void): void {
-    if (this.ailments().holdsSyncs) setTimeout(() => this.hold(failed), HELD_LOOK_MS);
+    if (this.faults().holdsSyncs) setTimeout(() => this.hold(failed), HELD_POLL_MS);
     else failed(Object.assign(new Error('EIO: the fsync never completed'), { code: 'EIO' }));
   }
 
