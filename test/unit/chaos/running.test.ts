@@ -26,7 +26,7 @@ test('a script gets the stored key in both places, and an unknown command is not
     close: () => undefined,
   });
   await connection.call(...asScript('put', ['SET', 'k', 'v']));
-  expect(() => connection.call('FLUSHALL')).toThrow('not sent');
+  expect(() => connection.call('FLUSHALL')).toThrow("FLUSHALL can't be sent");
   expect(sent.map((words) => words.slice(2))).toEqual([['1', 'run:{k}', 'SET', 'run:{k}', 'v']]);
 });
 
