@@ -26,7 +26,7 @@ export class ApiError extends Error {
 export type Session =
   | { readonly state: 'checking' }
   | { readonly state: 'out'; readonly problem: string }
-  | { readonly state: 'in'; readonly user: string; readonly rights: readonly string[]; readonly node: number };
+  | { readonly state: 'in'; readonly user: string; readonly permissions: readonly string[]; readonly node: number };
 
 export const session = new Cell<Session>({ state: 'checking' });
 let authorization = '';
@@ -35,7 +35,7 @@ let authorization = '';
 export async function logIn(header: string): Promise<void> {
   authorization = header;
   try {
-    session.value = { state: 'in', ...(await get<{ user: string; rights: string[]; node: number }>('whoami')) };
+    session.value = { state: 'in', ...(await get<{ user: string; permissions: string[]; node: number }>('whoami')) };
   } catch (error) {
     const isExpected = header === '' && error instanceof ApiError && error.code === 'UNAUTHENTICATED';
     logOut(isExpected ? '' : messageOf(error));
@@ -48,7 +48,7 @@ export function logOut(problem = ''): void {
 }
 
 export function may(permission: string): boolean {
-  return session.value.state === 'in' && session.value.rights.includes(permission);
+  return session.value.state === 'in' && session.value.permissions.includes(permission);
 }
 
 /** `path` is relative to /v1/. Rejects with an `ApiError` if the request fails. */

@@ -34,14 +34,16 @@ const COLUMNS: readonly Column<Row>[] = [
     title: 'Address',
     isWide: true,
     value: ({ addresses, labels }) => [addresses.grpc, ...labels].join(' '),
-    show: ({ addresses, labels, isCoordinator, unheardBy }) => (
+    show: ({ addresses, labels, isCoordinator, unreachableFrom }) => (
       <>
         <span class="code">{addresses.grpc}</span>
         <small class="muted">
           {[
             ...labels,
             ...(isCoordinator ? ['coordinator'] : []),
-            ...(unheardBy.length > 0 ? [`unreachable from ${count(unheardBy.length, 'node')}`] : []),
+            ...(unreachableFrom.length > 0
+              ? [`unreachable from ${count(unreachableFrom.length, 'node')}`]
+              : []),
           ].join(' · ')}
         </small>
       </>

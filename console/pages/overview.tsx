@@ -183,8 +183,8 @@ function Doctor({ isLarge }: { isLarge: boolean }): VNode {
                 .filter((finding) => !isAdvice(finding))
                 .map((finding) => ({
                   ...finding,
-                  label: finding.severity === 'wrong' ? 'problem' : finding.severity,
-                  tone: finding.severity === 'wrong' ? 'bad' : 'plain',
+                  label: finding.severity,
+                  tone: finding.severity === 'problem' ? 'bad' : 'plain',
                 }))}
             />
           )}

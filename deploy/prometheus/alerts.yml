@@ -297,4 +297,4 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the audit trail has lost records"
-          description: "Next: check the node's log for the reason, then make `audit.folder` writable or record less (`audit.data`)."
+          description: "Next: check the node's log for the reason, then make `audit.directory` writable or record less (`audit.data`)."

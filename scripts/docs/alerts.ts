@@ -318,7 +318,7 @@ export const ALERTS: readonly Alert[] = [
     holds: '0s',
     severity: 'ticket',
     means: 'the audit trail has lost records',
-    todo: "check the node's log for the reason, then make `audit.folder` writable or record less (`audit.data`)",
+    todo: "check the node's log for the reason, then make `audit.directory` writable or record less (`audit.data`)",
   },
 ];
 

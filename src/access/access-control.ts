@@ -148,7 +148,7 @@ export class AccessControl {
   setTable(table: UserTable): void {
     const before = [...this.principals.values()].map((principal) => ({
       principal,
-      rights: principal.permissions.text,
+      permissionsText: principal.permissions.text,
     }));
     const known = new Map(this.principals);
     this.table = table;
@@ -161,9 +161,9 @@ export class AccessControl {
       for (const subject of user.subjects) this.bySubject.set(subject, principal);
     }
     this.recovery.update(OPEN_DEFAULT_USER, permissionsOf(table, OPEN_DEFAULT_USER), true);
-    for (const { principal, rights } of before) {
+    for (const { principal, permissionsText } of before) {
       this.endInvalidLogins(principal);
-      if (principal.permissions.text === rights) continue;
+      if (principal.permissions.text === permissionsText) continue;
       for (const { client } of [...principal.logins]) client.onRightsChanged?.();
     }
   }
@@ -226,7 +226,7 @@ export class AccessControl {
         this.onLoginRefused(name, each.client);
         this.audit.record(
           'access',
-          { user: name, client: each.client, act: 'login', details: [proof] },
+          { user: name, client: each.client, action: 'login', details: [proof] },
           outcome.code,
         );
         each.done(outcome);
@@ -272,7 +272,7 @@ export class AccessControl {
     this.refusals.quota.inc();
     this.audit.record(
       'access',
-      { user: principal.name, client, act: 'login', details: [] },
+      { user: principal.name, client, action: 'login', details: [] },
       'QUOTA_EXCEEDED',
     );
     return { code: 'QUOTA_EXCEEDED', message };
@@ -320,7 +320,7 @@ export class AccessControl {
       const { client } = login;
       const why = `user ${principal.name} ${problem}`;
       this.logOut(login);
-      this.audit.record('access', { user: principal.name, client, act: 'logout', details: [why] }, 'ok');
+      this.audit.record('access', { user: principal.name, client, action: 'logout', details: [why] }, 'ok');
       client.onLoginEnded?.(why);
     }
   }

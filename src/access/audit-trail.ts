@@ -29,7 +29,7 @@ export interface AuditEvent {
   /** Empty if the client isn't a known user. */
   readonly user: string;
   readonly client: Pick<Client, 'protocol' | 'address'>;
-  readonly act: string;
+  readonly action: string;
   /** Keys, or the arguments of an administrative action. */
   readonly details: readonly string[];
   /** Absent for logins and logouts, which belong to a connection rather than a request. */
@@ -95,7 +95,7 @@ export class AuditTrail {
   /** `result` is `ok` or an error code. */
   record(
     file: AuditFileName,
-    { user, client, act, details, correlationId }: AuditEvent,
+    { user, client, action, details, correlationId }: AuditEvent,
     result: string,
   ): void {
     if (file === 'access' && this.countRefusal(client.address) > REFUSALS_OF_HOST_MAX) return;
@@ -104,7 +104,7 @@ export class AuditTrail {
       user,
       from: client.address,
       protocol: client.protocol,
-      act,
+      action,
       details: shown,
       result,
       ...(correlationId !== undefined && { correlationId }),
@@ -137,7 +137,7 @@ export class AuditTrail {
 
   private sumUpRefusals(): void {
     for (const [from, all] of this.refusals) {
-      const fields = { from, act: 'more', count: all - REFUSALS_OF_HOST_MAX };
+      const fields = { from, action: 'more', count: all - REFUSALS_OF_HOST_MAX };
       if (fields.count > 0) this.writers.access.add({ wallMs: this.deps.clock.wallMs(), fields });
     }
     this.refusals.clear();
@@ -186,7 +186,7 @@ class Writer {
 
   private write(): void {
     const { waiting, unreportedCount, deps } = this;
-    const loss = { wallMs: deps.clock.wallMs(), fields: { act: 'lost', count: unreportedCount } };
+    const loss = { wallMs: deps.clock.wallMs(), fields: { action: 'lost', count: unreportedCount } };
     this.waiting = [];
     this.isWriting = true;
     deps.auditFiles.append(this.file, unreportedCount > 0 ? [...waiting, loss] : waiting, (error) => {

@@ -383,7 +383,7 @@ export class Gateway implements CommandGateway, CommandSink {
     } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
-      answers.failSoon(handle, 'NOT_INITIALISED', 'this node has not received the shard map yet');
+      answers.failSoon(handle, 'NOT_INITIALIZED', 'this node has not received the shard map yet');
       return -1;
     }
     if (end - start > ENCODED_COMMAND_BYTES_MAX) {

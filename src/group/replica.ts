@@ -590,7 +590,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private fetchEntries(fetchId: number, lo: LogIndex, hi: LogIndex, bytesMax: number): void {
     this.host.store.fetch(this.group, lo, hi, bytesMax, (error, entries) => {
       if (this.stopped) return;
-      if (error !== null && 'code' in error && error.code === 'DAMAGED_ENTRY') {
+      if (error !== null && 'code' in error && error.code === 'CORRUPT_ENTRY') {
         this.markSuspect(`a log record is corrupt: ${error.message}`);
         return;
       }

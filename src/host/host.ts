@@ -317,7 +317,7 @@ export class Host implements ReplicaHost {
   /** The reason why this node can't accept leadership right now, or null if it can. */
   private get refusalToLead(): string | null {
     if (this.diskStall.isStalled) return 'disk_stalled'; // it couldn't even persist its own vote
-    if (this.clockWatch.isWrong) return 'clock_off';
+    if (this.clockWatch.isWrong) return 'clock_skew';
     return this.isShortOfDisk ? 'disk_low' : null; // it would reject all writes
   }
 

@@ -288,7 +288,7 @@ const LOG_INTERVAL_MS = 60_000;
 /** Reasons that are normal when a peer is slightly out of date. They are logged at debug level. */
 const EXPECTED_REASONS: ReadonlySet<string> = new Set([
   'unknown_replica',
-  'stranger',
+  'unknown_sender',
   'removed_replica',
   'old_offer',
   'halted',

@@ -216,7 +216,7 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
     return add('cluster_recovered', 'the meta group was recovered from one copy; later changes may be lost');
   if (before.clusterId === '') {
     const size = `${counted(nodes.length, 'node')} and ${counted(shards.length, 'shard')}`;
-    return add('cluster_founded', `cluster ${clusterId} was created with ${size}`);
+    return add('cluster_created', `cluster ${clusterId} was created with ${size}`);
   }
   if (clusterVersion !== before.clusterVersion)
     add('upgrade', `the cluster version is now ${clusterVersion}`);
@@ -297,7 +297,7 @@ function addPlanEvents(before: MetaState, after: MetaState, add: AddEvent): void
     if (former === undefined) {
       const why = plan.note === '' ? '' : `: ${plan.note}`;
       const moves = plan.handOver === undefined ? ` with ${counted(plan.moves.length, 'move')}` : '';
-      add('plan_begun', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
+      add('plan_started', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
       continue;
     }
     addMoveEvents(former, plan, add);

@@ -18,7 +18,7 @@ export { Target, type BackupAdapters, type BackupStore } from './backups/target.
 export interface BackupListing extends Partial<BackupSummary> {
   readonly id: string;
   /** `complete` means that all files exist. */
-  readonly state: 'complete' | 'damaged' | 'unreadable' | 'unfinished';
+  readonly state: 'complete' | 'corrupt' | 'unreadable' | 'unfinished';
   readonly problem: string | null;
   /** How many restorable cuts an archive has added to the backup, and the time of the last one. */
   readonly cuts?: number;
@@ -42,7 +42,7 @@ export async function listBackups(target: Target): Promise<TargetListing> {
       return {
         ...summaryOf(manifest),
         bytes: names.reduce((sum, name) => sum + (catalog.sizes.get(name) ?? 0), 0),
-        state: problem === null ? 'complete' : 'damaged',
+        state: problem === null ? 'complete' : 'corrupt',
         problem: problem?.message ?? null,
         cuts: cuts.at(-1)?.cut ?? 0,
         lastCutMs: (cuts.at(-1) ?? manifest).cutMs,
@@ -62,7 +62,7 @@ export interface Verification extends BackupSummary {
   readonly good: boolean;
   /** False for an encrypted backup without its key, in which case only sizes and CRCs were checked. */
   readonly keysRead: boolean;
-  readonly troubles: readonly string[];
+  readonly problems: readonly string[];
 }
 
 /**
@@ -111,5 +111,5 @@ export async function verifyBackup(
     }
   });
 
-  return { ...summaryOf(manifest), good: problems.size === 0, keysRead: isReadable, troubles: [...problems] };
+  return { ...summaryOf(manifest), good: problems.size === 0, keysRead: isReadable, problems: [...problems] };
 }

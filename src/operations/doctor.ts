@@ -77,7 +77,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findAdvice(facts),
   ];
   return [
-    ...found.filter(({ severity }) => severity === 'wrong'),
+    ...found.filter(({ severity }) => severity === 'problem'),
     ...found.filter(({ severity }) => severity === 'notice'),
   ];
 }

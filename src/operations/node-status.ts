@@ -78,7 +78,7 @@ export type NodeAnswer<T> =
 /** All members, or only the one that the user specified. */
 export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Member[]> {
   const members = membersKnownTo(await admin.call('status', {}));
-  if (members.length === 0) throw new QuorateError('NOT_INITIALISED', "the node hasn't joined a cluster yet");
+  if (members.length === 0) throw new QuorateError('NOT_INITIALIZED', "the node hasn't joined a cluster yet");
   const named = members.filter(({ id }) => node === undefined || id === node);
   if (named.length > 0) return named;
   throw new QuorateError('INVALID_ARGUMENT', `the cluster has no node ${node}`, {

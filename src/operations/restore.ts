@@ -364,7 +364,7 @@ async function begin({
     closesCluster: options.into === undefined,
     shardsDone: 0,
     shardsTotal: manifest.shards.length,
-    lastingKeys: 0,
+    persistentKeys: 0,
     isFinishing: false,
     ...former,
     source: sourceWords,
@@ -387,7 +387,7 @@ async function writeKeys(
   writer: BatchWriter,
   pace: Pace,
 ): Promise<void> {
-  const { shardsDone: first, lastingKeys: before } = record.state;
+  const { shardsDone: first, persistentKeys: before } = record.state;
   const shards = job.manifest.shards.slice(first);
   let recordedMs = 0;
   for (const [done, shard] of shards.entries()) {
@@ -395,7 +395,7 @@ async function writeKeys(
     await select(job, shard, selection, pace, () => writer.send().then(() => pace.throttle()));
     if (pace.elapsedMs - recordedMs < RECORD_MS && done + 1 < shards.length) continue;
     await writer.flush();
-    await record.update({ shardsDone: first + done + 1, lastingKeys: before + selection.lastingKeys });
+    await record.update({ shardsDone: first + done + 1, persistentKeys: before + selection.persistentKeys });
     recordedMs = pace.elapsedMs;
   }
 }
@@ -425,20 +425,20 @@ async function checkCount(
   record: RestoreRecord,
   selection: KeySelection,
 ): Promise<void> {
-  const { id, lastingKeys } = record.state;
+  const { id, persistentKeys } = record.state;
   const demand = async (expected: number, kept: number, which: string): Promise<void> => {
     if (kept >= expected) return;
-    await record.update({ shardsDone: 0, lastingKeys: 0 });
+    await record.update({ shardsDone: 0, persistentKeys: 0 });
     const what = `the backup has ${count(expected, 'key')} ${which}, but the cluster has kept only ${kept}`;
     throw new QuorateError('OUT_OF_MEMORY', what);
   };
   const keys = await countKeys(calls, id);
   // A rule can give keys a TTL, or shorten their existing TTL.
-  if (await hasTtlRule(calls)) return demand(lastingKeys, keys, 'without a TTL');
+  if (await hasTtlRule(calls)) return demand(persistentKeys, keys, 'without a TTL');
   // Keys with a TTL must not hide the loss of keys without one.
-  await demand(lastingKeys, await countKeys(calls, id, 'count_lasting'), 'without a TTL');
+  await demand(persistentKeys, await countKeys(calls, id, 'count_persistent'), 'without a TTL');
   const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
-  await demand(lastingKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
+  await demand(persistentKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
 }
 
 function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKeys }: KeySelection): void {
@@ -500,7 +500,7 @@ export async function abortRestore(
   const what = `the restore of backup ${former.backup} is canceled, and ${outcome}`;
   if (isDry) return { aborted: null, effect: what };
   await admin.ports.confirm?.(what);
-  const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, lastingKeys: 0 });
+  const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, persistentKeys: 0 });
   if (former.closesCluster) {
     await HandOverHold.during(
       calls,

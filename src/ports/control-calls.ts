@@ -114,7 +114,7 @@ export interface CallHandlers {
   /** Why the client isn't logged in, if it isn't. A cache call can fail with this before its request is read. */
   readonly refusal: CacheFailure | null;
   readonly control: ControlHandler;
-  /** Rejects every call with `NOT_INITIALISED` until the node is a member of a cluster. */
+  /** Rejects every call with `NOT_INITIALIZED` until the node is a member of a cluster. */
   readonly cache: CacheHandler;
 }
 

@@ -5,7 +5,7 @@ export type EventSeverity = 'info' | 'warning' | 'error';
 
 /** These names are persisted and external tools rely on them. docs/operations/monitoring.md describes each one. */
 export const EVENT_SEVERITIES = {
-  cluster_founded: 'info',
+  cluster_created: 'info',
   cluster_recovered: 'warning',
   upgrade: 'info',
   placement: 'info',
@@ -13,10 +13,10 @@ export const EVENT_SEVERITIES = {
   node_started: 'info',
   node_stopping: 'info',
   node_down: 'error',
-  node_back: 'info',
+  node_up: 'info',
   node_state: 'info',
   election: 'info',
-  plan_begun: 'info',
+  plan_started: 'info',
   plan_state: 'info',
   move: 'info',
   balance: 'info',
@@ -35,7 +35,7 @@ export const EVENT_SEVERITIES = {
   restore: 'warning',
   users: 'info',
   alert: 'error',
-  alert_over: 'info',
+  alert_resolved: 'info',
   replica_differs: 'error',
   replica_repaired: 'warning',
   replica_failed: 'error',

@@ -55,7 +55,7 @@ export interface StateRehash {
   /** Stops early, and frees the memory. */
   drop(): void;
   /** After the last step, whether the hashes differ, which means that memory is corrupt. */
-  readonly isRotten: boolean;
+  readonly isCorrupt: boolean;
   /** The number of items hashed so far. */
   readonly items: number;
   /** The fraction of items (0 to 1) overwritten since the rehash began. Their memory is pinned until it finishes. */

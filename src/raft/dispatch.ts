@@ -216,8 +216,8 @@ function isFromLeader(message: Message): boolean {
  * Returns the reason for dropping this sender's messages, or null to accept them. A sender that isn't in the active
  * configuration is accepted if its own configuration is newer.
  */
-function senderProblem(state: RaftState, message: Message): 'stranger' | 'removed_replica' | null {
-  if (message.to !== state.id || message.from === state.id) return 'stranger';
+function senderProblem(state: RaftState, message: Message): 'unknown_sender' | 'removed_replica' | null {
+  if (message.to !== state.id || message.from === state.id) return 'unknown_sender';
   const { configuration } = state;
   if (isMember(configuration, message.from)) return null;
   // A snapshot carries the configuration from when it was taken. The sender may have joined since then, so accept it if
@@ -230,7 +230,7 @@ function senderProblem(state: RaftState, message: Message): 'stranger' | 'remove
   // Only a former member can have been removed. An id above `highestId` may belong to a new member.
   const wasMember = message.from <= configuration.highestId;
   const isBehind = message.configurationVersion < configuration.version;
-  if (!wasMember || !isBehind) return 'stranger';
+  if (!wasMember || !isBehind) return 'unknown_sender';
   if (message.type !== 'removed') notifyRemoved(state, message);
   return 'removed_replica';
 }

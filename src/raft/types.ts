@@ -260,12 +260,12 @@ export interface RoleChange {
  * The result of `Raft.step`.
  *
  * - 'taken': the message was processed.
- * - 'stranger': the message is addressed to another replica, or the sender is unknown.
+ * - 'unknown_sender': the message is addressed to another replica, or the sender is unknown.
  * - 'removed_replica': the sender was removed from the group.
  * - 'malformed': a correct peer can't have sent this content.
  * - 'leap': a term, version, index or id is higher than a correct peer could have reached by now.
  */
-export type StepVerdict = 'taken' | 'stranger' | 'removed_replica' | 'malformed' | 'leap';
+export type StepVerdict = 'taken' | 'unknown_sender' | 'removed_replica' | 'malformed' | 'leap';
 
 export type ProposeResult =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }

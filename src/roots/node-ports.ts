@@ -172,11 +172,11 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     allowLists,
     passwords: passwordHasher,
     auditFiles:
-      isInMemory && settings.audit.folder === ''
+      isInMemory && settings.audit.directory === ''
         ? createLoggedAuditFiles(logger)
         : createAuditFiles({
             ...settings.audit,
-            folder: settings.audit.folder || `${settings.data}/audit`,
+            folder: settings.audit.directory || `${settings.data}/audit`,
           }),
     readProcess: readProcessFigures,
     ...(tracing.endpoint === '' && deps.requestLog === undefined

@@ -156,7 +156,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'true|false',
     'recover from a lost password: clients on this machine get full access, and allow lists are ignored',
   ),
-  'audit.folder': tuning(
+  'audit.directory': tuning(
     'text',
     'DIR',
     'directory for the audit trail (default: audit in the data directory)',

@@ -64,7 +64,7 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
     replicas: server.single ? 1 : server.replicas,
     label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
     memory: { ...memory, max: memory.max === 'auto' ? 'auto' : Math.floor(memory.max / machine.count) },
-    audit: { ...audit, folder: audit.folder === '' ? '' : processFolder(audit.folder, number) },
+    audit: { ...audit, directory: audit.directory === '' ? '' : processFolder(audit.directory, number) },
   };
 }
 

@@ -178,7 +178,7 @@ export const nodeSettingsSchema = z.strictObject({
   audit: z
     .strictObject({
       /** If empty, `audit` in the data directory is used. */
-      folder: z.string().default(''),
+      directory: z.string().default(''),
       fileBytesMax: z
         .int()
         .min(4 * KIB)

@@ -263,5 +263,5 @@ function seedOf({ number }: Space, id: number): number {
 }
 
 function damaged(what: string): StorageError {
-  return new StorageError('DAMAGED_COLD_RECORD', `cold tier: ${what}`);
+  return new StorageError('CORRUPT_COLD_RECORD', `cold tier: ${what}`);
 }

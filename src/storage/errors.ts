@@ -10,13 +10,13 @@ export type StorageErrorCode =
   /** The watermark shows that batches were written, but the log is empty, so it must have been removed or replaced. */
   | 'LOG_MISSING'
   /** The data directory was removed or replaced while the node was running. */
-  | 'FOLDER_GONE'
+  | 'DIRECTORY_GONE'
   /** A node-level record (identity or fences) is corrupt, so the node can't start. */
-  | 'DAMAGED_NODE_RECORD'
+  | 'CORRUPT_NODE_RECORD'
   /** A log entry is corrupt. */
-  | 'DAMAGED_ENTRY'
+  | 'CORRUPT_ENTRY'
   /** A cold tier record is missing or corrupt. */
-  | 'DAMAGED_COLD_RECORD'
+  | 'CORRUPT_COLD_RECORD'
   /** The file of a recorded checkpoint doesn't exist. */
   | 'MISSING_CHECKPOINT'
   /** The checkpoint file is empty. */
@@ -28,7 +28,7 @@ export type StorageErrorCode =
   /** The checkpoint file is valid, but has an unexpected group, index or term. */
   | 'FOREIGN_CHECKPOINT'
   /** The checkpoint file failed some other check. */
-  | 'DAMAGED_CHECKPOINT'
+  | 'CORRUPT_CHECKPOINT'
   /** A chunk of a checkpoint transfer is out of order, or the file doesn't match what was announced. */
   | 'BAD_TRANSFER'
   | 'ABORTED'

@@ -128,10 +128,10 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
 
     it('carries a rejection with its reason and message', async () => {
       const address = await serve((_method, _request, reply) =>
-        reply({ code: 'ALREADY_INITIALISED', message: 'cluster alpha is here' }, null),
+        reply({ code: 'ALREADY_INITIALIZED', message: 'cluster alpha is here' }, null),
       );
       const { failure, response } = await call(address, 'hello', hello);
-      expect(failure).toMatchObject({ code: 'ALREADY_INITIALISED' });
+      expect(failure).toMatchObject({ code: 'ALREADY_INITIALIZED' });
       expect(failure?.message).toContain('cluster alpha is here');
       expect(response).toBe(null);
     });

@@ -23,10 +23,10 @@ it('every finding of the doctor is played, and every test is about one that ther
 });
 
 it('a title counts only where it is a test’s', () => {
-  expect(playedIn("test('finding node_away, disk_full: it is mended', () => {})")).toEqual([
-    'node_away',
+  expect(playedIn("test('finding node_down, disk_full: it is mended', () => {})")).toEqual([
+    'node_down',
     'disk_full',
   ]);
-  expect(playedIn("test(\n  'finding node_away: it is mended',")).toEqual(['node_away']);
-  expect(playedIn("// 'finding node_away: later'; test.skip('finding node_away: later')")).toEqual([]);
+  expect(playedIn("test(\n  'finding node_down: it is mended',")).toEqual(['node_down']);
+  expect(playedIn("// 'finding node_down: later'; test.skip('finding node_down: later')")).toEqual([]);
 });

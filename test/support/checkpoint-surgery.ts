@@ -94,7 +94,7 @@ export function frameOf(
 export function* wrongFiles(file: Uint8Array): Generator<{ what: string; bytes: Uint8Array; code: RegExp }> {
   const { header, frames, footer, boundaries } = dissect(file);
   const cut = /^TRUNCATED_CHECKPOINT$/;
-  const damaged = /^DAMAGED_CHECKPOINT$/;
+  const damaged = /^CORRUPT_CHECKPOINT$/;
   yield { what: 'no bytes', bytes: new Uint8Array(0), code: /^EMPTY_CHECKPOINT$/ };
   yield { what: 'zeros', bytes: new Uint8Array(file.length), code: damaged };
   yield { what: 'version 2', bytes: ofVersion(file, 2), code: /^UNKNOWN_CHECKPOINT_VERSION$/ };

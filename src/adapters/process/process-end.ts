@@ -14,7 +14,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'LOG_MISSING',
   'LOG_UNUSABLE',
   'CORRUPT',
-  'DAMAGED_NODE_RECORD',
+  'CORRUPT_NODE_RECORD',
   'WRONG_CLUSTER',
   'OLD_DATA_DIRECTORY',
   'NODE_REMOVED',
@@ -23,7 +23,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'ENOTDIR',
 ]);
 const DENIED: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
-const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT', 'LOG_UNUSABLE', 'DAMAGED_NODE_RECORD']);
+const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT', 'LOG_UNUSABLE', 'CORRUPT_NODE_RECORD']);
 const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL']);
 const DISK_PROBLEMS: ReadonlySet<string> = new Set([
   'ENOSPC',
@@ -80,7 +80,7 @@ function nextOf(reason: FatalReason, cause: unknown): string | undefined {
     return 'give this process read and write access to the files, then restart the node';
   if (reason === 'refused' && hasCode(cause, DAMAGED))
     return 'the data directory is corrupt; replace this node (docs/operations/troubleshooting.md#disk-failure)';
-  if (hasCode(cause, new Set(['FOLDER_GONE'])))
+  if (hasCode(cause, new Set(['DIRECTORY_GONE'])))
     return 'restore the data directory and restart the node; with an empty directory, it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;
   return NEXT[reason];

@@ -8,7 +8,7 @@ export {
   callFailure,
   createCacheServer,
   refuseCalls,
-  refuseUninitialised,
+  rejectUninitialized,
   type CacheServer,
   type CacheServerDeps,
 } from './server.js';

@@ -154,10 +154,10 @@ export class OperationGuard {
   }
 
   /** Checks an action that has no keys. */
-  checkAct(request: Correlated, act: Act): Refusal | null {
+  checkAct(request: Correlated, action: Act): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
-    if (!isChecked || permissions.grantsFor(act).length > 0) return null;
-    return this.deny(request, act, EMPTY_BYTES, 'this cluster');
+    if (!isChecked || permissions.grantsFor(action).length > 0) return null;
+    return this.deny(request, action, EMPTY_BYTES, 'this cluster');
   }
 
   checkDatabase(request: Correlated, database: number): Refusal | null {
@@ -165,14 +165,14 @@ export class OperationGuard {
     return database < DATABASE_COUNT ? this.checkAct(request, commandNamed('select')) : NO_SUCH_DATABASE;
   }
 
-  checkPrefix(request: Correlated, act: Act, uses: number, prefix: Uint8Array): Refusal | null {
+  checkPrefix(request: Correlated, action: Act, uses: number, prefix: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked) return null;
-    const grants = permissions.grantsFor(act);
+    const grants = permissions.grantsFor(action);
     if (grants.some((grant) => grant.allowsKeysLike(uses, prefix, 0, prefix.length))) return null;
     return this.deny(
       request,
-      act,
+      action,
       prefix,
       prefix.length === 0 ? 'all keys' : `all keys that begin with "${shown(prefix)}"`,
     );
@@ -201,20 +201,20 @@ export class OperationGuard {
     return this.eventOf(request, PERMISSIONS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
   }
 
-  samplePrefix(request: Correlated, act: Act, prefix: Uint8Array): AuditEvent | null {
-    return this.isSampled(prefix, 0, prefix.length, true) ? this.eventOf(request, act, prefix) : null;
+  samplePrefix(request: Correlated, action: Act, prefix: Uint8Array): AuditEvent | null {
+    return this.isSampled(prefix, 0, prefix.length, true) ? this.eventOf(request, action, prefix) : null;
   }
 
-  sampleKey(request: Correlated, act: Act, key: Uint8Array): AuditEvent | null {
-    return this.isSampled(key, 0, key.length) ? this.eventOf(request, act, key) : null;
+  sampleKey(request: Correlated, action: Act, key: Uint8Array): AuditEvent | null {
+    return this.isSampled(key, 0, key.length) ? this.eventOf(request, action, key) : null;
   }
 
-  eventOf(request: Correlated, act: Act, key: Uint8Array): AuditEvent {
+  eventOf(request: Correlated, action: Act, key: Uint8Array): AuditEvent {
     const { principal, client } = this.login;
     return {
       user: principal.name,
       client,
-      act: act.name,
+      action: action.name,
       details: [shown(key)],
       correlationId: request.correlationId,
     };
@@ -229,25 +229,25 @@ export class OperationGuard {
     return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd, isPrefix);
   }
 
-  private deny(request: Correlated, act: Act, key: Uint8Array, what: string): Refusal {
-    this.recordDenial(request, act, key);
-    const message = `user ${this.login.principal.name} has no permission to run '${act.name}' on ${what}`;
+  private deny(request: Correlated, action: Act, key: Uint8Array, what: string): Refusal {
+    this.recordDenial(request, action, key);
+    const message = `user ${this.login.principal.name} has no permission to run '${action.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
   }
 
-  private recordDenial(request: Correlated, act: Act, key: Uint8Array): void {
+  private recordDenial(request: Correlated, action: Act, key: Uint8Array): void {
     const { access, login } = this;
     const { name: user, permissions } = login.principal;
     access.refusals.permission.inc();
-    access.audit.record('access', this.eventOf(request, act, key), 'PERMISSION_DENIED');
-    const isKeyDenial = permissions.allows(act);
+    access.audit.record('access', this.eventOf(request, action, key), 'PERMISSION_DENIED');
+    const isKeyDenial = permissions.allows(action);
     access.aclLog.add({
       reason: isKeyDenial ? 'key' : 'command',
       context: 'toplevel',
       object:
         isKeyDenial && key.length > 0
           ? String.fromCharCode(...key.subarray(0, KEY_BYTES_LOGGED_MAX))
-          : act.name,
+          : action.name,
       user,
       clientInfo: `addr=${login.client.address} name=(${login.client.protocol}) user=${user}`,
     });

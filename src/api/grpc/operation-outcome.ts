@@ -339,7 +339,7 @@ const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   PREFIX_FULL: 200,
   DISK_FULL: 1000,
   RESTORING: 1000,
-  NOT_INITIALISED: 500,
+  NOT_INITIALIZED: 500,
   SHARD_LEADER_UNKNOWN: 100,
 };
 const RETRY_AFTER_MS = 50;

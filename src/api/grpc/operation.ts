@@ -174,7 +174,7 @@ export function refusalOfCluster(wanted: string, directory: ClusterDirectory): R
   if (wanted === '') return null;
   const own = directory.clusterId();
   if (own === wanted) return null;
-  if (own === '') return { reason: 'NOT_INITIALISED', message: 'the node has not joined a cluster yet' };
+  if (own === '') return { reason: 'NOT_INITIALIZED', message: 'the node has not joined a cluster yet' };
   return {
     reason: 'WRONG_CLUSTER',
     message: `the node now belongs to cluster ${own}, but the request was for a different cluster`,

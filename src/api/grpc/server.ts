@@ -293,9 +293,9 @@ const CLOSED_STREAM: MessageStreamHandler = {
 };
 
 /** Returns the handler for a node that hasn't joined a cluster yet. It fails every call. */
-export function refuseUninitialised(): CacheHandler {
+export function rejectUninitialized(): CacheHandler {
   const message = 'this node is not a member of a cluster yet: run `quorate init`, or start it with --join';
-  return refuseCalls(callFailure('NOT_INITIALISED', message));
+  return refuseCalls(callFailure('NOT_INITIALIZED', message));
 }
 
 /** Builds the failure of a whole call, without any shard or leader information. */

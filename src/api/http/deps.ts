@@ -27,7 +27,7 @@ export interface ApiSession {
   /** Returns a handler for control calls to the given node, where 0 means this node. */
   control(node: NodeId): ControlHandler;
   /** Returns null if the user has the permission and is within quota. */
-  check(act: Act): ControlFailure | null;
+  check(action: Act): ControlFailure | null;
 }
 
 export interface ApiExposure {
@@ -83,7 +83,7 @@ export interface HttpApiDeps {
   rightFor<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
-  ): { readonly act: Act; readonly isChange: boolean } | null;
+  ): { readonly action: Act; readonly isChange: boolean } | null;
   /** Returns a handler that calls the given node on behalf of this node, without any permission checks. */
   controlAt(node: NodeId): ControlHandler;
   /** Until the node joins a cluster, its ID is 0 and there are no members. */

@@ -25,7 +25,7 @@ export interface JobKind {
   /**
    * Checked up front, so that only authorized users can tie up the node. Each of the job's calls is checked as well.
    */
-  readonly rights: readonly Act[];
+  readonly permissions: readonly Act[];
   readonly movesData: boolean;
   /** Null if the response is JSON. */
   readonly file: DownloadedFile | null;
@@ -43,7 +43,7 @@ export class JobRunner {
   ): Promise<HttpResponse | null> {
     const { deps, session } = caller;
     const { name, movesData } = kind;
-    for (const act of kind.rights) demand(session, act);
+    for (const action of kind.permissions) demand(session, action);
     if (deps.loadJobAdapters === undefined)
       throw new QuorateError('REFUSED', 'an embedded node cannot run this job: use the CLI');
     requireMember(deps);
@@ -252,7 +252,7 @@ export class HttpJob {
 
 export function requireMember(deps: HttpApiDeps): void {
   if (deps.nodeId() === 0)
-    throw new QuorateError('NOT_INITIALISED', 'this node is not a member of a cluster yet');
+    throw new QuorateError('NOT_INITIALIZED', 'this node is not a member of a cluster yet');
 }
 
 function refusing(failure: ControlFailure): ControlHandler {

@@ -26,8 +26,8 @@ import type { RouteCall } from './route.js';
 export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
 
 /** Throws unless the user has the permission and is within quota. */
-export function demand(session: ApiSession, act: Act): void {
-  const failure = session.check(act);
+export function demand(session: ApiSession, action: Act): void {
+  const failure = session.check(action);
   if (failure !== null) throw new QuorateError(failure.code, failure.message);
 }
 

@@ -48,7 +48,7 @@ export class ClientAccess implements Client, ConnectionLogin {
   /** The error for commands that are sent without a login. */
   private refusal = NOT_LOGGED_IN;
   /** The permissions that were in effect when commands were queued and subscriptions were made. */
-  private rights = '';
+  private permissionsText = '';
   /**
    * The user with a quota whose replies are pending. That user is charged for them, even if the client has since
    * switched users.
@@ -113,7 +113,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     refusals.permission.inc();
     audit.record(
       'access',
-      { user, client: this, act: command.name, details, correlationId: correlationIds.of() },
+      { user, client: this, action: command.name, details, correlationId: correlationIds.of() },
       'NOPERM',
     );
     this.logDenial(command.reasonOf(verdict), verdict > 0 ? textOf(args, verdict) : command.name, user);
@@ -152,8 +152,8 @@ export class ClientAccess implements Client, ConnectionLogin {
   onRightsChanged(): void {
     const { client } = this.owner;
     const permissions = client.user?.permissions ?? null;
-    if ((permissions?.text ?? '') === this.rights) return;
-    this.rights = permissions?.text ?? '';
+    if ((permissions?.text ?? '') === this.permissionsText) return;
+    this.permissionsText = permissions?.text ?? '';
     if (permissions?.allowsEverything === true) return;
     // Keep the queue, because an EXEC in progress still needs it.
     client.transaction.isFailed = client.transaction.isOpen;

@@ -141,23 +141,23 @@ export class CommandAudit {
 
   /** Called when a command is about to run or be queued. */
   begin({ principal: { name: user }, client }: Login, command: Command, args: Arguments): void {
-    const { name: act } = command;
-    if (isAdministrative(command) && (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))) {
+    const { name: action } = command;
+    if (isAdministrative(command) && (action !== 'acl|log' || isWord(args, args.count - 1, 'reset'))) {
       this.current = {
         file: 'admin',
         user,
         client,
-        act,
-        details: argumentsOf(act, args),
+        action,
+        details: argumentsOf(action, args),
         correlationId: this.ids.of(),
       };
-    } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
-      this.current = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
+    } else if (this.queuedIn !== null && (action === 'exec' || action === 'discard' || action === 'reset')) {
+      this.current = { file: this.queuedIn, user, client, action, details: [], correlationId: this.ids.of() };
       this.queuedIn = null;
     } else if (this.trail.hasRules) {
       const details = this.sampledKeys(user, command, args);
       if (details !== null)
-        this.current = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
+        this.current = { file: 'data', user, client, action, details, correlationId: this.ids.of() };
     }
   }
 
@@ -186,7 +186,7 @@ export class CommandAudit {
     else this.sent?.delete(sequence);
     const text = decodeUtf8(bytes, start, Math.min(bytes.length, start + CODE_BYTES_MAX));
     // EXEC replies with null if a watched key has changed.
-    const success = event.act === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
+    const success = event.action === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
     this.trail.record(event.file, event, bytes[start] === MINUS ? (CODE.exec(text)?.[1] ?? 'ERR') : success);
   }
 
@@ -219,15 +219,15 @@ function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
 }
 
 /** Returns as many of an admin command's arguments as fit in a line. */
-function argumentsOf(act: string, args: Arguments): string[] {
+function argumentsOf(action: string, args: Arguments): string[] {
   const isSecret = secretsOf(args);
   const details: string[] = [];
   for (
-    let at = act.includes('|') ? 2 : 1, room = ADMIN_DETAILS_LENGTH_MAX;
+    let at = action.includes('|') ? 2 : 1, room = ADMIN_DETAILS_LENGTH_MAX;
     at < args.count && room >= 0;
     at++
   ) {
-    const isRule = act === 'acl|setuser' && at > 2;
+    const isRule = action === 'acl|setuser' && at > 2;
     const text = detailOf(args, at, isRule ? room : undefined);
     const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : text;
     details.push(shown);

@@ -42,8 +42,8 @@ export const ERROR_REASONS = {
   TOO_MANY_HOPS: { number: 10, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'CLUSTERDOWN' },
   INVALID_ARGUMENT: { number: 11, retry: 'never', definite: true, grpc: 'INVALID_ARGUMENT', resp: 'ERR' },
   TOO_LARGE: { number: 12, retry: 'never', definite: true, grpc: 'INVALID_ARGUMENT', resp: 'ERR' },
-  NOT_INITIALISED: { number: 13, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'CLUSTERDOWN' },
-  ALREADY_INITIALISED: { number: 14, retry: 'never', definite: true, grpc: 'ALREADY_EXISTS', resp: 'ERR' },
+  NOT_INITIALIZED: { number: 13, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'CLUSTERDOWN' },
+  ALREADY_INITIALIZED: { number: 14, retry: 'never', definite: true, grpc: 'ALREADY_EXISTS', resp: 'ERR' },
   WRONG_CLUSTER: {
     number: 15,
     retry: 'never',

@@ -130,9 +130,9 @@ See docs/operations/backups.md.`;
 
 const LIST_HELP = `
 After the backups, the output lists the periods that \`quorate restore --at TIME\` can restore, and the gaps between them.
-States: complete (all files exist; \`quorate backup verify\` checks their contents), damaged (a file is missing or has the
+States: complete (all files exist; \`quorate backup verify\` checks their contents), corrupt (a file is missing or has the
 wrong size), unreadable (the manifest is corrupt or from another version), unfinished (in progress, or interrupted).
-Exit codes: 0 success; 1 a backup is damaged or unreadable; 2 usage error; 5 the target can't be read.`;
+Exit codes: 0 success; 1 a backup is corrupt or unreadable; 2 usage error; 5 the target can't be read.`;
 
 const VERIFY_HELP = `
 Rebuilds each shard in memory and compares the result with the state that the cluster had when the backup was taken.
@@ -286,17 +286,17 @@ async function createOne(run: CommandRun, options: BackupOptions): Promise<numbe
   const { createBackup } = await import('../../operations/backup.js');
   const { summary, readBytes, elapsedMs } = await createBackup(run, options, progressPrinter(run.deps));
   run.print(summary, describeCreated({ summary, readBytes, elapsedMs }));
-  return summary.troubles.length === 0 ? EXIT.done : EXIT.failed;
+  return summary.problems.length === 0 ? EXIT.done : EXIT.failed;
 }
 
 function describeCreated({ summary, readBytes, elapsedMs }: BackupResult): string[] {
-  const { id, target, keys, shards, cutMs, bytes, encrypted, removed, troubles } = summary;
+  const { id, target, keys, shards, cutMs, bytes, encrypted, removed, problems } = summary;
   return [
     `backup ${id} in ${target}: ${count(keys, 'key')} in ${count(shards, 'shard')} as of ${timeText(cutMs)}, ` +
       `${bytesText(bytes)} ${encrypted ? 'encrypted and ' : ''}written ` +
       `in ${durationText(elapsedMs)}, read at ${rateText(readBytes, elapsedMs)}`,
     ...(removed.length === 0 ? [] : [`removed ${count(removed.length, 'old backup')}`]),
-    ...troubles.map((problem) => `! ${problem}`),
+    ...problems.map((problem) => `! ${problem}`),
   ];
 }
 
@@ -414,13 +414,13 @@ async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<
     { ...flags, ...(await open(deps, name, flags.keyFile)) },
     progressPrinter(deps),
   );
-  const { id, keys, shards, bytes, good, keysRead, troubles } = result;
+  const { id, keys, shards, bytes, good, keysRead, problems } = result;
   const verdict = keysRead
     ? `is valid: ${count(keys, 'key')} in ${count(shards, 'shard')} as of ${timeText(result.cutMs)}, ${bytesText(bytes)}`
     : 'has all its files, and their CRCs match; pass --key-file to check its contents too';
   if (flags.json === true) deps.print(JSON.stringify(result, null, 2));
   else {
-    for (const problem of troubles) deps.print(`! ${problem}`);
+    for (const problem of problems) deps.print(`! ${problem}`);
     deps.print(`backup ${id} ${good ? verdict : "is corrupt and can't be restored"}`);
   }
   return good ? EXIT.done : EXIT.failed;

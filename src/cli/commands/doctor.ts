@@ -37,10 +37,10 @@ async function examine(run: CommandRun): Promise<number> {
     ...finding,
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
-  const isHealthy = findings.every(({ severity }) => severity !== 'wrong');
+  const isHealthy = findings.every(({ severity }) => severity !== 'problem');
   const looked = `checked ${count(nodeCount, 'node')} in cluster ${clusterId}`;
 
-  run.print({ clusterId, well: isHealthy, findings }, [
+  run.print({ clusterId, healthy: isHealthy, findings }, [
     ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
     ...findings.flatMap(describe),
     `${looked}: ${verdictOf(isHealthy, findings.length)}`,
@@ -55,7 +55,7 @@ function verdictOf(isHealthy: boolean, findings: number): string {
 
 function describe({ severity, what, next, commands }: Finding): string[] {
   return [
-    `${severity === 'wrong' ? '!' : '-'} ${what}`,
+    `${severity === 'problem' ? '!' : '-'} ${what}`,
     `    ${next}${commands.length === 0 ? '' : ':'}`,
     ...commands.map((command) => `      ${command}`),
     '',

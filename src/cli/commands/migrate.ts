@@ -130,7 +130,7 @@ function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
 
 /** Prints the lines, followed by what was skipped. Returns the exit code. */
 function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string[]): number {
-  const { expired, skipped, doubts } = summary;
+  const { expired, skipped, warnings } = summary;
   const rows = skipped.map(({ reason, keys, examples }) => [
     count(keys, 'key'),
     reason,
@@ -140,13 +140,13 @@ function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string
     ...lines,
     ...(expired === 0 ? [] : [`${count(expired, 'key')} had already expired`]),
     ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
-    ...doubts.map((doubt) => `! ${doubt}`),
+    ...warnings.map((doubt) => `! ${doubt}`),
   ]);
   return isComplete(summary) ? EXIT.done : EXIT.failed;
 }
 
-function isComplete({ skipped, doubts }: CopySummary): boolean {
-  return skipped.length + doubts.length === 0;
+function isComplete({ skipped, warnings }: CopySummary): boolean {
+  return skipped.length + warnings.length === 0;
 }
 
 function fileOf(run: CommandRun, file: string): ImportFile {

@@ -42,7 +42,7 @@ async function shardsOf(run: CommandRun, which: number | 'all'): Promise<number[
   if (which !== 'all') return [which];
   const { shards = [] } = parseStatus(await run.call('status', {})) as { shards?: { id: number }[] };
   if (shards.length === 0)
-    throw new QuorateError('NOT_INITIALISED', "the node doesn't know about any shards yet");
+    throw new QuorateError('NOT_INITIALIZED', "the node doesn't know about any shards yet");
   return shards.map(({ id }) => id);
 }
 
@@ -186,9 +186,9 @@ The shard's leader appends a marker to its log. Every replica, including learner
 and rehashes all its items from memory in the background. Each replica gets one of these verdicts:
   equal        its state matches the majority's, and its memory is intact
   differs      its state differs from the majority's
-  rotten       its memory is corrupt: it no longer contains what was written
+  corrupt      its memory is corrupt: it no longer contains what was written
   unreachable  it didn't respond in time, so its state is unknown
-Exit codes: 0 every replica is equal; 1 a replica differs or is rotten, or a shard couldn't be checked; 5 all replicas
+Exit codes: 0 every replica is equal; 1 a replica differs or is corrupt, or a shard couldn't be checked; 5 all replicas
 that responded are equal, but some didn't respond.`;
 
 /** `quorate shard verify`: checks that a shard's replicas have the same state and that their memory is intact. */

@@ -25,7 +25,7 @@ import { EXIT } from '../runtime/exit-codes.js';
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster
     .define(status, showStatus, {
-      examples: ['quorate status --watch', "quorate status --json | jq '.troubles'"],
+      examples: ['quorate status --watch', "quorate status --json | jq '.problems'"],
       watches: true,
     })
     .addHelpText(
@@ -41,7 +41,7 @@ const PROBE_MS = 3_000;
 
 /** The errors that a cluster returns when it has no coordinator. */
 const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
-  'NOT_INITIALISED',
+  'NOT_INITIALIZED',
   'SHARD_LEADER_UNKNOWN',
   'UNAVAILABLE',
   'DEADLINE_EXCEEDED',
@@ -59,7 +59,7 @@ async function showStatus(run: CommandRun): Promise<number> {
   const outage = outageOfCluster(answer);
   const problems = problemsOf(answer);
   const storage = isInMemory(answer.clusterId) ? 'memory' : 'disk';
-  run.print({ ...answer, storage, plans: answer.plans.map(planData), troubles: problems }, [
+  run.print({ ...answer, storage, plans: answer.plans.map(planData), problems }, [
     ...(outage === null ? [] : describeOutage(outage)),
     summary(answer),
     ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),

@@ -96,7 +96,7 @@ function show(run: CommandRun, answer: ClusterResponse, before: Pages, now: Page
   const plans = answer.plans.filter((plan) => !isOver(plan));
   const problems = problemsOf(answer);
   const rate = loads.reduce((sum, load) => sum + load.operationsPerSecond, 0);
-  run.print({ clusterId: answer.clusterId, nodes: loads, plans: plans.map(planData), troubles: problems }, [
+  run.print({ clusterId: answer.clusterId, nodes: loads, plans: plans.map(planData), problems }, [
     `${rate} ops/s, ${count(ids.length, 'node')}, ${count(plans.length, 'plan')} running`,
     ...problems.map((problem) => `! ${problem}`),
     ...describeLoads(ids, loads),

@@ -9,7 +9,7 @@ const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: EXIT.usage,
   REFUSED: EXIT.refused,
   READ_ONLY: EXIT.refused,
-  ALREADY_INITIALISED: EXIT.refused,
+  ALREADY_INITIALIZED: EXIT.refused,
   UNAUTHENTICATED: EXIT.refused,
   PERMISSION_DENIED: EXIT.refused,
   WRONG_CLUSTER: EXIT.refused,
@@ -27,8 +27,8 @@ const MAY_HAVE_APPLIED =
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: 'check the names with `quorate status`, and the usage with --help',
   REFUSED: 'nothing was changed; `quorate status` shows the state of the cluster',
-  ALREADY_INITIALISED: '`quorate status` shows the cluster',
-  NOT_INITIALISED: 'run `quorate init` to create a cluster from the waiting nodes',
+  ALREADY_INITIALIZED: '`quorate status` shows the cluster',
+  NOT_INITIALIZED: 'run `quorate init` to create a cluster from the waiting nodes',
   UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes support',
   UNAUTHENTICATED:
     'log in with --user NAME or --token-file FILE; if you lost the password, see docs/operations/security.md',

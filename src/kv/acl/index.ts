@@ -127,31 +127,31 @@ export class Permissions {
     return new Permissions(text.split('\n').map((line) => line.split(' ')));
   }
 
-  /** The grants that allow the act on at least some keys. */
-  grantsFor(act: Act): readonly Grant[] {
-    return this.grantsByAct.get(act.name) ?? this.findGrants(act);
+  /** The grants that allow the action on at least some keys. */
+  grantsFor(action: Act): readonly Grant[] {
+    return this.grantsByAct.get(action.name) ?? this.findGrants(action);
   }
 
-  allows(act: Act): boolean {
-    return this.grantsFor(act).length > 0;
+  allows(action: Act): boolean {
+    return this.grantsFor(action).length > 0;
   }
 
   allowsOnKey(
-    act: Act,
+    action: Act,
     uses: number,
     bytes: Uint8Array,
     start: number,
     end: number,
     budget = new MatchBudget(),
   ): boolean {
-    for (const grant of this.grantsFor(act))
+    for (const grant of this.grantsFor(action))
       if (grant.allowsKey(uses, bytes, start, end, budget)) return true;
     return false;
   }
 
-  private findGrants(act: Act): readonly Grant[] {
-    const grants = this.grants.filter((grant) => grant.allowsAct(act));
-    this.grantsByAct.set(act.name, grants);
+  private findGrants(action: Act): readonly Grant[] {
+    const grants = this.grants.filter((grant) => grant.allowsAct(action));
+    this.grantsByAct.set(action.name, grants);
     return grants;
   }
 }

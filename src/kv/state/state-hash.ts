@@ -184,7 +184,7 @@ export class KvRehash implements StateRehash {
     this.frozen = databases.freeze();
   }
 
-  get isRotten(): boolean {
+  get isCorrupt(): boolean {
     return this.items !== this.expectedItems || this.sumA !== this.expectedA || this.sumB !== this.expectedB;
   }
 

@@ -14,7 +14,7 @@ import {
 import {
   OperationGuard,
   refuseCalls,
-  refuseUninitialised,
+  rejectUninitialized,
   callFailure,
   type ApiSession,
   type CacheServer,
@@ -74,7 +74,7 @@ class ConnectionLogins extends Map<string, OperationGuard | Done[]> {
 
 export class CallLogins {
   private readonly connections = new WeakMap<Caller, ConnectionLogins>();
-  private readonly uninitialised = refuseUninitialised();
+  private readonly uninitialized = rejectUninitialized();
 
   constructor(private readonly deps: CallLoginsDeps) {}
 
@@ -86,7 +86,7 @@ export class CallLogins {
         return done({
           refusal: null,
           control,
-          cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialised,
+          cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialized,
         });
       }
       const refusal = callFailure(outcome.code, outcome.message);
@@ -116,7 +116,7 @@ export class CallLogins {
     caller: Caller,
     authorization: string,
     correlationId: string,
-    act: Act,
+    action: Act,
     refusalOf: (login: Login) => string,
     done: (failure: ControlFailure | null) => void,
   ): void {
@@ -125,10 +125,10 @@ export class CallLogins {
       const message = outcome instanceof OperationGuard ? refusalOf(outcome.login) : '';
       if (message !== '') return done({ code: 'PERMISSION_DENIED', message });
       done(
-        this.check(outcome, act, {
+        this.check(outcome, action, {
           user: userOf(outcome),
           client,
-          act: act.name,
+          action: action.name,
           details: [],
           correlationId,
         }),
@@ -146,10 +146,10 @@ export class CallLogins {
   ): void {
     this.logIn('http', caller, authorization, (outcome) => {
       const client = { protocol: 'http', address: caller.address } as const;
-      const eventOf = (act: string): AuditEvent => ({
+      const eventOf = (action: string): AuditEvent => ({
         user: userOf(outcome),
         client,
-        act,
+        action,
         details: [],
         correlationId,
       });
@@ -160,7 +160,7 @@ export class CallLogins {
       done({
         login: outcome.login,
         correlationId,
-        cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialised,
+        cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialized,
         control: (node) =>
           this.controlFor(
             'http',
@@ -169,7 +169,7 @@ export class CallLogins {
             node === 0 ? this.deps.control : controlAt(node),
             correlationId,
           ),
-        check: (act) => this.check(outcome, act, eventOf(act.name)),
+        check: (action) => this.check(outcome, action, eventOf(action.name)),
       });
     });
   }
@@ -198,7 +198,7 @@ export class CallLogins {
         client: { protocol, address },
         ...describeCall(method, request),
       };
-      const refusal = this.check(outcome, right.act, event);
+      const refusal = this.check(outcome, right.action, event);
       if (refusal !== null) return reply(refusal, null);
       control(method, withCorrelationId(request, correlationId), (failure, response) => {
         if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
@@ -213,20 +213,20 @@ export class CallLogins {
     };
   }
 
-  private check(outcome: Outcome, act: Act, event: AuditEvent): ControlFailure | null {
-    const failure = outcome instanceof OperationGuard ? this.checkLogin(outcome, act) : outcome;
+  private check(outcome: Outcome, action: Act, event: AuditEvent): ControlFailure | null {
+    const failure = outcome instanceof OperationGuard ? this.checkLogin(outcome, action) : outcome;
     if (failure !== null) this.deps.access.audit.record('access', event, failure.code);
     return failure;
   }
 
-  private checkLogin({ ended, login: { principal } }: OperationGuard, act: Act): ControlFailure | null {
+  private checkLogin({ ended, login: { principal } }: OperationGuard, action: Act): ControlFailure | null {
     const { access, clock } = this.deps;
     if (ended !== null) return { code: ended.reason, message: ended.message };
-    if (!principal.permissions.allows(act)) {
+    if (!principal.permissions.allows(action)) {
       access.refusals.permission.inc();
       return {
         code: 'PERMISSION_DENIED',
-        message: `user ${principal.name} doesn't have the +${act.name} permission`,
+        message: `user ${principal.name} doesn't have the +${action.name} permission`,
       };
     }
     const message = principal.chargeRequest(0, clock.monoMs());

@@ -8,16 +8,16 @@ import { commandNamed, LOCKED_KEY_NAME_BYTES_MAX } from '../../kv/index.js';
 import type { BigKey, ControlFailure, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
 
 export interface CallRight {
-  readonly act: Act;
+  readonly action: Act;
   /** The call changes something, so it is always audited. */
   readonly isChange: boolean;
   /** The call may show or write any key, so every rule of `audit.data` applies to it. */
   readonly touchesKeys?: boolean;
 }
 
-const toRead = (act: Act): CallRight => ({ act, isChange: false });
-const onKeys = (act: Act): CallRight => ({ act, isChange: false, touchesKeys: true });
-const toChange = (act: Act): CallRight => ({ act, isChange: true });
+const toRead = (action: Act): CallRight => ({ action, isChange: false });
+const onKeys = (action: Act): CallRight => ({ action, isChange: false, touchesKeys: true });
+const toChange = (action: Act): CallRight => ({ action, isChange: true });
 
 /** Settings that control access, auditing or which prefixes appear in metrics, and rules, which can delete keys. */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
@@ -83,7 +83,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     },
     restoreShard: ({ action }) => (action === 'clear' ? toChange(ACTS.restore) : onKeys(ACTS.restore)),
     join: nodeOnly,
-    found: nodeOnly,
+    bootstrap: nodeOnly,
     report: nodeOnly,
     order: nodeOnly,
     mark: nodeOnly,
@@ -102,13 +102,13 @@ export function rightFor<M extends ControlMethod>(
 }
 
 /** Returns the call's name and its non-empty fields, without secrets. */
-export function describeCall(method: ControlMethod, request: object): { act: string; details: string[] } {
+export function describeCall(method: ControlMethod, request: object): { action: string; details: string[] } {
   const { action, rules = [], ...fields } = request as { action?: string; rules?: readonly string[] };
   const isShown = (value: unknown): boolean =>
     Array.isArray(value) ? typeof value[0] === 'number' : Boolean(value) && typeof value !== 'object';
   const given = Object.entries(fields).filter(([, value]) => isShown(value));
   return {
-    act: action === undefined ? method : `${method}|${action}`,
+    action: action === undefined ? method : `${method}|${action}`,
     details: [
       ...given.map(([name, value]) => `${name}=${String(value).slice(0, 1024)}`),
       ...rules.map(auditedRule),

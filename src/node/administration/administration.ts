@@ -318,10 +318,10 @@ function describeNodes(state: MetaState, shards: readonly ShardInfo[], seen: Obs
       id: node.id,
       state: stateOf(node, replicas.get(node.id) ?? 0),
       isAlive: node.state !== 'removed' && seen.isAlive(node.id),
-      unheardBy: members.includes(node.id)
+      unreachableFrom: members.includes(node.id)
         ? witnesses.filter((witness) => witness !== node.id && !seen.hears(witness, node.id))
         : [],
-      isUnsteady: flapping.includes(node.id),
+      isFlapping: flapping.includes(node.id),
       addresses: node.addresses,
       labels: profile?.labels ?? [],
       weight: (profile?.weight ?? 100) / 100,

@@ -19,7 +19,7 @@ import { formatRefusal, type Answered } from '../cluster/node-calls.js';
 /** The calls that only nodes may make. */
 export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'join',
-  'found',
+  'bootstrap',
   'report',
   'recordEvents',
   'usage',

@@ -35,7 +35,7 @@ type Request<M extends ControlMethod> = ControlMethods[M]['request'];
 type Handler<Node, M extends ControlMethod> = (node: Node, request: Request<M>, reply: Answered<M>) => void;
 
 const NOT_A_MEMBER: ControlFailure = {
-  code: 'NOT_INITIALISED',
+  code: 'NOT_INITIALIZED',
   message: "this node isn't a member of a cluster yet",
 };
 const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
@@ -44,7 +44,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   status: (node, _request, reply) => reply(null, node.status()),
   hello,
   init,
-  found,
+  bootstrap: bootstrapStep,
   join: byMetaLeader(join),
   joinToken: byMember(answerJoinToken),
   report: byMetaLeader(report),
@@ -103,7 +103,7 @@ export function answerControlCall<M extends ControlMethod>(
   request: Request<M>,
   reply: Answered<M>,
 ): void {
-  const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
+  const caller = 'from' in request ? request.from : 'initiator' in request ? request.initiator : null;
   if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
     const message = "the caller has an address that isn't HOST:PORT or a label that isn't NAME=VALUE";
     return reply({ code: 'INVALID_ARGUMENT', message }, null);
@@ -146,18 +146,22 @@ function init(node: ControlledNode, request: Request<'init'>, reply: Answered<'i
   if (clusterNode !== null) {
     const { clusterId, nodes } = clusterNode.view.state;
     const message = `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`;
-    reply({ code: 'ALREADY_INITIALISED', message }, null);
+    reply({ code: 'ALREADY_INITIALIZED', message }, null);
   } else if (uninitializedNode !== null) uninitializedNode.onInit(request, reply);
   else reply(STARTING, null);
 }
 
-function found(node: ControlledNode, request: Request<'found'>, reply: Answered<'found'>): void {
+function bootstrapStep(
+  node: ControlledNode,
+  request: Request<'bootstrap'>,
+  reply: Answered<'bootstrap'>,
+): void {
   const { clusterNode, uninitializedNode } = node;
   if (clusterNode !== null) {
     const { clusterId } = clusterNode.view.state;
     const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
     reply(null, { accepted: mine, reason: mine ? '' : `it already belongs to cluster ${clusterId}` });
-  } else if (uninitializedNode !== null) uninitializedNode.onFound(request, reply);
+  } else if (uninitializedNode !== null) uninitializedNode.onBootstrap(request, reply);
   else reply(STARTING, null);
 }
 

@@ -135,7 +135,7 @@ export function identityOf({
   const instanceId = instance === undefined ? known : decodeText(instance);
   if (groups.length > 0 && membership === null && (instanceId === null || !hasLostBatches)) {
     const what = 'the log contains replicas, but the record of which node they belong to is lost';
-    throw new StorageError('DAMAGED_NODE_RECORD', what);
+    throw new StorageError('CORRUPT_NODE_RECORD', what);
   }
   return { instanceId, membership };
 }

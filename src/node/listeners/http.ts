@@ -111,7 +111,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
       const calls = member()?.calls;
       const deadlineMs = method === 'nodeLoad' ? LOAD_MS_MAX : settings.limits.requestTimeoutMs;
       if (calls !== undefined) calls.ask(node, method, request, deadlineMs, reply);
-      else reply({ code: 'NOT_INITIALISED', message: "this node isn't a member of a cluster yet" }, null);
+      else reply({ code: 'NOT_INITIALIZED', message: "this node isn't a member of a cluster yet" }, null);
     };
   const members = () => (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed');
   return new HttpApi({

@@ -37,7 +37,7 @@ export class Listeners {
   }
 }
 
-const NOT_INITIALIZED_REPLY = encodeUtf8(`-${FAILURE_TEXTS.NOT_INITIALISED}\r\n`);
+const NOT_INITIALIZED_REPLY = encodeUtf8(`-${FAILURE_TEXTS.NOT_INITIALIZED}\r\n`);
 
 /**
  * Listens on the Redis addresses from process startup, before the node is a cluster member. If a port is in use, the

@@ -113,7 +113,7 @@ export class MemberEvents {
     }
     // A new leader continues from what earlier leaders recorded.
     const { down, stopping } = (this.recorded ??= {
-      down: this.nodesBetween('node_down', 'node_back'),
+      down: this.nodesBetween('node_down', 'node_up'),
       stopping: this.nodesBetween('node_stopping', 'node_started'),
     });
     for (const { id: node } of view.state.nodes) {
@@ -133,7 +133,7 @@ export class MemberEvents {
       if (this.silentSinceMs.has(node)) continue;
       down.delete(node);
       // A node that isn't alive at this point was removed from the cluster.
-      if (liveness.isAlive(node)) events.record('node_back', `node ${node} is responding again`, { node });
+      if (liveness.isAlive(node)) events.record('node_up', `node ${node} is responding again`, { node });
     }
   }
 
@@ -210,7 +210,8 @@ export class AlertEvents {
     for (const [name, { metric, isBad, holdsSeconds, means }] of Object.entries(NODE_ALERTS)) {
       if (!metrics.gaugeValues(metric).some(isBad)) {
         this.badSinceMs.delete(name);
-        if (this.firing.delete(name)) events.record('alert_over', `${name} on node ${nodeId} is resolved`);
+        if (this.firing.delete(name))
+          events.record('alert_resolved', `${name} on node ${nodeId} is resolved`);
         continue;
       }
       const sinceMs = this.badSinceMs.get(name) ?? nowMs;

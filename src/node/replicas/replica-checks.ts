@@ -201,7 +201,7 @@ export class ReplicaChecks {
       const request: AuditRequest = { group, replica, index, waitMs, mode: isRehash ? 'slow' : 'hash' };
       const answer: Answered<'audit'> = (_, audit) => {
         if (audit !== null && audit.hash !== '')
-          states.push({ replica, node, hash: audit.hash, isRotten: audit.isRotten });
+          states.push({ replica, node, hash: audit.hash, isCorrupt: audit.isCorrupt });
         if (--left === 0) done(states);
       };
       if (node === host.nodeId) verifier.audits.run(request, answer);
@@ -220,7 +220,7 @@ export class ReplicaChecks {
     const { logger, events } = this.deps;
     // Without a voter's response, there is nothing to compare against.
     const isFound =
-      odd.some(({ isRotten }) => isRotten) || (odd.length > 0 && odd.length + soundVoters.length > 1);
+      odd.some(({ isCorrupt }) => isCorrupt) || (odd.length > 0 && odd.length + soundVoters.length > 1);
     this.counter(kind, isFound ? 'inconsistent' : isComplete ? 'equal' : 'incomplete').inc();
     if (kind === 'rehash' && isComplete) this.incomplete.delete(group);
     else if (kind === 'rehash') this.incomplete.add(group);
@@ -269,7 +269,7 @@ export class ReplicaChecks {
         replica: target.replica,
         term: leader.raft.term,
         configurationVersion: configuration.version,
-        isRotten: target.isRotten,
+        isCorrupt: target.isCorrupt,
       };
       // A fenced replica requests a successor when it gets a heartbeat.
       calls.ask(target.node, 'fence', request, WAIT_MS, () => {
@@ -331,7 +331,7 @@ export interface ReplicaState {
   readonly node: NodeId;
   readonly hash: string;
   /** The replica's items in memory don't match its own hash. */
-  readonly isRotten: boolean;
+  readonly isCorrupt: boolean;
 }
 
 export interface Comparison {
@@ -350,11 +350,11 @@ export function compareReplicas(
 ): Comparison {
   const voting = states.filter(({ replica }) => voters.includes(replica));
   const isMajority = (count: number): boolean => 2 * count > voters.length;
-  const undamaged = new Set(voting.filter(({ isRotten }) => !isRotten).map(({ hash }) => hash));
+  const undamaged = new Set(voting.filter(({ isCorrupt }) => !isCorrupt).map(({ hash }) => hash));
   const right =
     voting.find(({ hash }) => isMajority(voting.filter((other) => other.hash === hash).length))?.hash ??
     (undamaged.size === 1 ? [...undamaged][0] : undefined);
-  const odd = states.filter(({ hash, isRotten }) => isRotten || hash !== right);
+  const odd = states.filter(({ hash, isCorrupt }) => isCorrupt || hash !== right);
   const soundVoters = voting.filter((state) => !odd.includes(state)).map(({ replica }) => replica);
   // The leader is fenced first, because it serves clients and a successor would copy its state.
   const first =
@@ -364,6 +364,6 @@ export function compareReplicas(
   return { odd, soundVoters, toFence: canFence ? (first ?? null) : null };
 }
 
-function describeOddness({ isRotten }: Pick<ReplicaState, 'isRotten'>): string {
-  return isRotten ? 'its data in memory is corrupt' : 'its state differs from the other replicas';
+function describeOddness({ isCorrupt }: Pick<ReplicaState, 'isCorrupt'>): string {
+  return isCorrupt ? 'its data in memory is corrupt' : 'its state differs from the other replicas';
 }

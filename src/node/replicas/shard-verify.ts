@@ -168,8 +168,8 @@ function verdictOn({ member, failure, audit }: Answered, usual: string): Replica
   }
   const { hash, rehashedIndex, items } = audit;
   const known = { ...member, hash, rehashedIndex, items };
-  if (audit.isRotten) {
-    return { ...known, verdict: 'rotten', detail: 'its data in memory is corrupt' };
+  if (audit.isCorrupt) {
+    return { ...known, verdict: 'corrupt', detail: 'its data in memory is corrupt' };
   }
   if (hash === '') {
     return { ...known, verdict: 'unreachable', detail: 'it no longer had its hash at the mark; try again' };
@@ -280,15 +280,15 @@ class StateAudits {
   private audit(replica: Replica, request: AuditRequest, untilMs: number, done: Done): void {
     const marked = stateAt(replica, request);
     if (request.mode === 'hash')
-      return done(null, { ...marked, isRotten: false, rehashedIndex: 0, items: 0 });
+      return done(null, { ...marked, isCorrupt: false, rehashedIndex: 0, items: 0 });
     const rehash = replica.machine.rehash?.();
     if (rehash === undefined)
       return done({ code: 'INVALID_ARGUMENT', message: 'this group has no items to verify' }, null);
     const rehashedIndex = replica.appliedIndex;
     this.slice(rehash, request, untilMs, (problem) => {
       rehash.drop();
-      const { isRotten, items } = rehash;
-      if (problem === null) done(null, { ...marked, isRotten, rehashedIndex, items });
+      const { isCorrupt, items } = rehash;
+      if (problem === null) done(null, { ...marked, isCorrupt, rehashedIndex, items });
       else done({ code: 'UNAVAILABLE', message: problem }, null);
     });
   }

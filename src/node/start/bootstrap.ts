@@ -6,7 +6,7 @@
  *   - Another server creates a cluster that includes this server.
  *   - It finds an existing cluster and joins it.
  *
- * Two concurrent inits create only one cluster. The bootstrap node (`founder` in the protocol) includes only servers
+ * Two concurrent inits create only one cluster. The bootstrap node includes only servers
  * that accept its claim, and a server accepts one claim at a time. If two bootstrap nodes claim each other, the one
  * with the lower instance id wins. Claims are kept in memory, so a restart forgets them. In that case, the cluster id
  * keeps the two clusters apart.
@@ -105,7 +105,7 @@ export class UninitializedNode {
   private readonly answered = new Set<string>();
   /** The addresses whose last response came from a waiting server. */
   private readonly waitingAt = new Set<string>();
-  private claim: { founder: Instance; atMs: MonoMs } | null = null;
+  private claim: { initiator: Instance; atMs: MonoMs } | null = null;
   private pendingInit: PendingInit | null = null;
   private over = false;
   private joining = false;
@@ -238,7 +238,7 @@ export class UninitializedNode {
     if (this.over) return;
     this.over = true;
     this.failInit(
-      'ALREADY_INITIALISED',
+      'ALREADY_INITIALIZED',
       `another init finished first; this node is now node ${nodeId} of cluster ${clusterId}`,
     );
     this.become({ clusterId, nodeId, state }, false, done);
@@ -254,28 +254,28 @@ export class UninitializedNode {
 
   // ---- claims from other bootstrap nodes -------------------------------------------------------------------------
 
-  onFound(request: ControlMethods['found']['request'], reply: Answered<'found'>): void {
-    const { founder } = request;
+  onBootstrap(request: ControlMethods['bootstrap']['request'], reply: Answered<'bootstrap'>): void {
+    const { initiator } = request;
     const accept = (): void => reply(null, { accepted: true, reason: '' });
     const refuse = (reason: string): void => reply(null, { accepted: false, reason });
     switch (request.step) {
       case 'claim':
-        this.note(founder);
+        this.note(initiator);
         if (this.deps.refusalToBootstrap !== null) refuse(this.deps.refusalToBootstrap);
         else if (this.over) refuse('it is joining a cluster');
         else if (this.pendingInit?.decided === true) refuse('it is creating a cluster itself');
-        else if (this.pendingInit !== null && founder.instanceId > this.deps.self.instanceId) {
+        else if (this.pendingInit !== null && initiator.instanceId > this.deps.self.instanceId) {
           refuse('it is creating a cluster itself');
-        } else if (this.claimedByOther(founder)) {
-          refuse(`it is claimed by ${this.claim?.founder.addresses.grpc ?? 'another init'}`);
+        } else if (this.claimedByOther(initiator)) {
+          refuse(`it is claimed by ${this.claim?.initiator.addresses.grpc ?? 'another init'}`);
         } else {
-          this.failInit('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} started first`);
-          this.claim = { founder, atMs: this.deps.clock.monoMs() };
+          this.failInit('ALREADY_INITIALIZED', `an init at ${initiator.addresses.grpc} started first`);
+          this.claim = { initiator, atMs: this.deps.clock.monoMs() };
           accept();
         }
         return;
       case 'release':
-        if (this.claim?.founder.instanceId === founder.instanceId) this.claim = null;
+        if (this.claim?.initiator.instanceId === initiator.instanceId) this.claim = null;
         accept();
         return;
       case 'genesis': {
@@ -287,7 +287,7 @@ export class UninitializedNode {
           this.becoming.done.push(accept); // the message is a duplicate, or this server already discovered the cluster
           return;
         }
-        if (this.over || this.claimedByOther(founder) || this.pendingInit?.decided === true)
+        if (this.over || this.claimedByOther(initiator) || this.pendingInit?.decided === true)
           return refuse('it is claimed by another init');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
@@ -295,10 +295,10 @@ export class UninitializedNode {
     }
   }
 
-  private claimedByOther(founder: Instance): boolean {
+  private claimedByOther(initiator: Instance): boolean {
     if (this.claim === null) return false;
     if (this.deps.clock.monoMs() - this.claim.atMs > CLAIM_MS) return false;
-    return this.claim.founder.instanceId !== founder.instanceId;
+    return this.claim.initiator.instanceId !== initiator.instanceId;
   }
 
   // ---- init ------------------------------------------------------------------------------------------------------
@@ -314,12 +314,12 @@ export class UninitializedNode {
     }
     if (this.pendingInit !== null)
       return reply(
-        { code: 'ALREADY_INITIALISED', message: 'another init is in progress on this node' },
+        { code: 'ALREADY_INITIALIZED', message: 'another init is in progress on this node' },
         null,
       );
     if (this.over) {
       const message = `this node is already joining cluster ${this.becoming?.clusterId ?? '?'}`;
-      reply({ code: 'ALREADY_INITIALISED', message }, null);
+      reply({ code: 'ALREADY_INITIALIZED', message }, null);
       return;
     }
     this.pendingInit = {
@@ -361,7 +361,7 @@ export class UninitializedNode {
     const enough = machines >= request.replicas;
     if (this.claimedByOther(this.deps.self)) {
       if (timeUp)
-        this.failInit('ALREADY_INITIALISED', 'another init claimed this node; try again to see its outcome');
+        this.failInit('ALREADY_INITIALIZED', 'another init claimed this node; try again to see its outcome');
       else this.deps.timers.after(HELLO_MS, () => this.tryBootstrap());
       return;
     }
@@ -481,13 +481,13 @@ export class UninitializedNode {
 
   private sendStep(
     other: Pick<Instance, 'addresses'>,
-    step: ControlMethods['found']['request']['step'],
+    step: ControlMethods['bootstrap']['request']['step'],
     nodeId: NodeId,
     state: Uint8Array,
     done: (problem: string) => void,
   ): void {
-    const request = { step, founder: this.deps.self, nodeId, state };
-    callNode(this.deps.client, other, 'found', request, CALL_MS, (failure, response) => {
+    const request = { step, initiator: this.deps.self, nodeId, state };
+    callNode(this.deps.client, other, 'bootstrap', request, CALL_MS, (failure, response) => {
       if (response === null) done(failure?.message ?? 'no response');
       else done(response.accepted ? '' : response.reason);
     });

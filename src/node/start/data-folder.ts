@@ -57,7 +57,7 @@ export class DataFolder {
 
   private goneError(): StorageError {
     const what = `the data directory ${this.deps.settings.data} was removed or replaced while the node was running`;
-    return new StorageError('FOLDER_GONE', what);
+    return new StorageError('DIRECTORY_GONE', what);
   }
 
   start(): void {

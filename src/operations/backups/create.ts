@@ -54,13 +54,13 @@ export interface BackupSummary {
 
 export interface BackupResult {
   /**
-   * `pauseMs` is how long the cut paused writes. `troubles` lists failures that happened after the backup was complete.
+   * `pauseMs` is how long the cut paused writes. `problems` lists failures that happened after the backup was complete.
    */
   readonly summary: BackupSummary & {
     readonly pauseMs: number;
     readonly target: string;
     readonly removed: readonly string[];
-    readonly troubles: readonly string[];
+    readonly problems: readonly string[];
   };
   readonly readBytes: number;
   readonly elapsedMs: number;
@@ -127,10 +127,10 @@ export async function beginBackup(
   if (intervalMs === 0) await writer.close();
 
   // The backup is complete at this point, even if a later step fails.
-  const troubles: string[] = [];
+  const problems: string[] = [];
   const noting = (what: string) => (error: unknown) => {
     if (!QuorateError.is(error)) throw error;
-    troubles.push(`${what}: ${error.message}`);
+    problems.push(`${what}: ${error.message}`);
     return [];
   };
   const last = { id, target: target.name.slice(0, TARGET_LENGTH_MAX), beganMs, everyMs: every };
@@ -141,7 +141,7 @@ export async function beginBackup(
     keep === undefined
       ? []
       : await removeOldBackups(target, manifest, keep).catch(noting("old backups couldn't be removed"));
-  const summary = { ...summaryOf(manifest), pauseMs, target: target.name, removed, troubles };
+  const summary = { ...summaryOf(manifest), pauseMs, target: target.name, removed, problems };
   return { writer, result: { summary, readBytes, elapsedMs } };
 }
 

@@ -42,7 +42,7 @@ export type RecordSink = (
 export class KeySelection {
   /** The number of selected keys, how many of them have no TTL, and the total size of their keys and values. */
   keys = 0;
-  lastingKeys = 0;
+  persistentKeys = 0;
   bytes = 0;
   expiredKeys = 0;
   /** Element N counts the selected keys whose remaining TTL is at least 2^N ms and less than 2^(N+1) ms. */
@@ -77,7 +77,7 @@ export class KeySelection {
     const key = this.nameOf(item, prefixEnd);
     this.keys++;
     this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
-    if (expiryMs === 0) this.lastingKeys++;
+    if (expiryMs === 0) this.persistentKeys++;
     else (this.lifetimes[Math.floor(Math.log2(expiryMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
     if (expiryMs !== 0 && isRebased)
       this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item);

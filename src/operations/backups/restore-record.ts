@@ -80,7 +80,7 @@ export async function clusterTimeMs(calls: ClusterCalls): Promise<number> {
 export async function countKeys(
   calls: ClusterCalls,
   restore = '',
-  action: 'count' | 'count_lasting' = 'count',
+  action: 'count' | 'count_persistent' = 'count',
 ): Promise<number> {
   let sum = 0;
   for (const { id: shard } of calls.shards) {

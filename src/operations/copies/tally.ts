@@ -41,14 +41,14 @@ interface Skipped {
   readonly examples: string[];
 }
 
-/** A copy is complete if `skipped` and `doubts` are empty. */
+/** A copy is complete if `skipped` and `warnings` are empty. */
 export interface CopySummary {
   readonly keys: number;
   readonly bytes: number;
   readonly deleted: number;
   readonly expired: number;
   readonly skipped: readonly Skipped[];
-  readonly doubts: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 export class Tally {
@@ -60,7 +60,7 @@ export class Tally {
   private readonly skipped = new Map<string, Skipped>();
   private readonly remembered = new Map<string, Skipped>();
   private readonly announced = new Set<string>();
-  private readonly doubts = new Map<string, string>();
+  private readonly warnings = new Map<string, string>();
 
   /**
    * `onSkipped` receives a JSON line for each skipped key. `onNewReason` receives a message the first time each reason
@@ -73,16 +73,16 @@ export class Tally {
 
   /** Nothing was skipped, and nothing is in doubt. */
   get isComplete(): boolean {
-    return this.skipped.size === 0 && this.doubts.size === 0;
+    return this.skipped.size === 0 && this.warnings.size === 0;
   }
 
   /**
    * Records why the copy may be missing data, or clears that doubt if `text` is null. Each topic has at most one text.
    */
   setDoubt(topic: string, text: string | null): void {
-    if (text !== null && !this.doubts.has(topic)) this.onNewReason(text);
-    if (text === null) this.doubts.delete(topic);
-    else this.doubts.set(topic, text);
+    if (text !== null && !this.warnings.has(topic)) this.onNewReason(text);
+    if (text === null) this.warnings.delete(topic);
+    else this.warnings.set(topic, text);
   }
 
   /** The skipped keys that are remembered. */
@@ -133,7 +133,7 @@ export class Tally {
       deleted,
       expired,
       skipped: [...this.skipped.values()],
-      doubts: [...this.doubts.values()],
+      warnings: [...this.warnings.values()],
     };
   }
 
@@ -143,7 +143,7 @@ export class Tally {
       ({ reason, keys, examples }) =>
         `${count(keys, 'key')} skipped (${[reason, ...examples.slice(0, 1)].join(', such as ')})`,
     );
-    return this.isComplete ? null : [...this.doubts.values(), ...skipped].join('; ');
+    return this.isComplete ? null : [...this.warnings.values(), ...skipped].join('; ');
   }
 }
 

@@ -85,7 +85,7 @@ function* checkSettings(
   if (members < replicas) {
     const next = 'start more nodes with --join';
     const what = `each shard should have ${count(replicas, 'replica')}, but the cluster has only ${count(members, 'node')}`;
-    yield notice('nodes_few', what, next);
+    yield notice('too_few_nodes', what, next);
   }
   if (replicas < SAFE_REPLICAS) {
     const next =
@@ -93,7 +93,7 @@ function* checkSettings(
         ? 'start more nodes with --join. Once there are three, raise the number of replicas'
         : 'there are enough nodes, so raise the number of replicas';
     const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
-    yield notice('replicas_few', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
+    yield notice('too_few_replicas', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
   }
   if (settings.get('repair.afterMs') === 'off') {
     const what =
@@ -145,13 +145,13 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
     const next =
       'restart the nodes one at a time with the same value, before you use --reads lease on any of them';
     return [
-      notice('settings_unequal', `nodes differ in settings that must match for lease reads: ${what}`, next),
+      notice('settings_differ', `nodes differ in settings that must match for lease reads: ${what}`, next),
     ];
   }
   const next =
     'restart the nodes one at a time with --reads quorum. If you want leases, then make the other settings match, and finally restart the nodes with --reads lease';
   return [
-    problem('settings_unequal', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
+    problem('settings_differ', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
   ];
 }
 
@@ -188,7 +188,7 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const names = leading.map((id) => `node ${id}`).join(' and ');
   return [
     problem(
-      'coordinators_two',
+      'two_coordinators',
       `${names} are both acting as coordinator, and each accepts changes that the other never sees (${reports.join('; ')})`,
       'restore connectivity between them. One steps down within seconds, and logs what was lost. If neither does, stop the node whose ' +
         'changes you can afford to lose, and restart it with an empty data directory',
@@ -257,8 +257,8 @@ function checkReachability(
   isRunning: boolean,
   facts: NodeFacts | null,
 ): Finding[] | null {
-  const { id, isAlive, unheardBy, addresses } = member;
-  const cutOffNodes = isAlive ? unheardBy : [...new Set([cluster.coordinator, ...unheardBy])];
+  const { id, isAlive, unreachableFrom, addresses } = member;
+  const cutOffNodes = isAlive ? unreachableFrom : [...new Set([cluster.coordinator, ...unreachableFrom])];
   if (cutOffNodes.length > 0 && isRunning) {
     return [
       problem(
@@ -280,9 +280,9 @@ function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
   const again = 'restart it with the same data directory';
   const needing = shardsThatNeed(member, cluster);
   if (needing !== null)
-    return problem('node_away', what, `${again}; ${needing} can't regain quorum without it`);
+    return problem('node_down', what, `${again}; ${needing} can't regain quorum without it`);
   return problem(
-    'node_away',
+    'node_down',
     what,
     `${again}. If it is permanently lost, ${replacementFirst(member, cluster)}remove it`,
     removal(member),
@@ -337,7 +337,7 @@ function removal({ id }: NodeInfo): string {
   return `quorate node remove ${id}`;
 }
 
-function checkState({ id, state, isUnsteady }: NodeInfo): Finding[] {
+function checkState({ id, state, isFlapping }: NodeInfo): Finding[] {
   if (state === 'joining')
     return [
       problem(
@@ -347,10 +347,10 @@ function checkState({ id, state, isUnsteady }: NodeInfo): Finding[] {
         `quorate node add ${id}`,
       ),
     ];
-  if (isUnsteady) {
+  if (isFlapping) {
     const what = `node ${id} has been down so often that rebalancing won't move replicas to it for an hour`;
     return [
-      notice('node_unsteady', what, 'once it is stable again, rebalance the cluster', 'quorate rebalance'),
+      notice('node_flapping', what, 'once it is stable again, rebalance the cluster', 'quorate rebalance'),
     ];
   }
   if (state !== 'drained') return [];

@@ -51,7 +51,7 @@ export async function collectFacts(sources: FactSources): Promise<Facts> {
     const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
       (problem) => `; ${problem}`,
     );
-    throw new QuorateError('NOT_INITIALISED', `the node hasn't joined a cluster yet${problems.join('')}`);
+    throw new QuorateError('NOT_INITIALIZED', `the node hasn't joined a cluster yet${problems.join('')}`);
   }
   const cluster = await orNull(sources.call('cluster', { forwarded: false }));
   const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));

@@ -7,32 +7,32 @@
 export const FINDING_KINDS = [
   'no_coordinator',
   'meta_group_lost',
-  'coordinators_two',
+  'two_coordinators',
   'coordinators_differ',
   'connection_broken',
   'address_taken',
-  'address_wrong',
+  'wrong_address',
   'secret_missing',
-  'node_away',
+  'node_down',
   'node_joining',
-  'node_unsteady',
+  'node_flapping',
   'node_drained',
   'node_unreachable',
   'node_not_ready',
   'shards_lost',
-  'shards_damaged',
+  'shards_suspect',
   'shards_leaderless',
-  'shards_short',
+  'shards_under_replicated',
   'ownership_differs',
   'plan_paused',
   'hand_over_stuck',
   'upgrade_unfinished',
-  'nodes_few',
-  'replicas_few',
+  'too_few_nodes',
+  'too_few_replicas',
   'repair_off',
   'rebalance_manual',
-  'settings_unequal',
-  'users_none',
+  'settings_differ',
+  'no_users',
   'login_optional',
   'tls_off',
   'recovery_on',
@@ -41,14 +41,14 @@ export const FINDING_KINDS = [
   'disk_failing',
   'disk_full',
   'disk_nearly_full',
-  'log_damaged',
+  'log_corrupt',
   'log_stalled',
   'log_slow',
   'log_not_synced',
   'storage_in_memory',
   'checkpoints_failed',
-  'clock_off',
-  'open_files_few',
+  'clock_skew',
+  'open_file_limit_low',
   'replicas_suspect',
   'replicas_fenced',
   'replicas_halted',
@@ -83,10 +83,10 @@ export type FindingKind = (typeof FINDING_KINDS)[number];
 export interface Finding {
   readonly kind: FindingKind;
   /**
-   * `wrong` is a problem that needs an administrator. `notice` is a configuration choice or temporary state worth
+   * `problem` needs an administrator. `notice` is a configuration choice or temporary state worth
    * knowing about.
    */
-  readonly severity: 'wrong' | 'notice';
+  readonly severity: 'problem' | 'notice';
   readonly what: string;
   /** What to do about it. The safe option comes first, and a command that may lose data is the last resort. */
   readonly next: string;
@@ -95,7 +95,7 @@ export interface Finding {
 }
 
 export function problem(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {
-  return { kind, severity: 'wrong', what, next, commands };
+  return { kind, severity: 'problem', what, next, commands };
 }
 
 export function notice(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {

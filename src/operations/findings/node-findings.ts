@@ -76,7 +76,7 @@ function checkStatus(
     return [addressTaken(member, cluster, status.clusterId, status.nodeId)];
   const problems = addressProblemsOf(status);
   const report = status.ready ? notice : problem;
-  const found = problems.map((text) => report('address_wrong', `node ${id}: ${text}`, CORRECT_ADDRESS));
+  const found = problems.map((text) => report('wrong_address', `node ${id}: ${text}`, CORRECT_ADDRESS));
   const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
   if (missing.length > 0 && !isExplained) {
     const next = 'it becomes ready automatically once this is resolved';
@@ -101,7 +101,7 @@ function checkClients(id: number, metrics: MetricsPage): Finding[] {
   if (refused === 0) return [];
   return [
     notice(
-      'open_files_few',
+      'open_file_limit_low',
       `node ${id}: ${count(refused, 'client connection')} rejected since startup because of the open file limit`,
       'raise its open file limit (`ulimit -n`), or look for clients that leak connections',
     ),
@@ -118,7 +118,7 @@ function checkClock(id: number, metrics: MetricsPage): Finding[] {
   const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the other nodes`;
   return [
     problem(
-      'clock_off',
+      'clock_skew',
       `node ${id}: its clock is ${off}; beyond 500 ms, it can't be a leader`,
       'fix time synchronization on its machine',
       'chronyc tracking',
@@ -253,7 +253,7 @@ function* checkDisk(
   }
   if (metrics.sum('log_corrupt_records_total') > 0 && !isFailing) {
     yield problem(
-      'log_damaged',
+      'log_corrupt',
       `node ${id}: its disk returned corrupt data`,
       `its replicas are replaced automatically. If it happens again, ${drainAdvice(id, cluster)}`,
       drain,

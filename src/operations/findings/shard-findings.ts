@@ -27,7 +27,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
     const next =
       "this doesn't recover automatically. First check what you would lose by recovering from the most complete replica";
     const what = `${namesOf(damaged)}: most replicas may have lost acknowledged writes, and there is no leader`;
-    found.push(problem('shards_damaged', what, next, ...recoveries(damaged, nodes)));
+    found.push(problem('shards_suspect', what, next, ...recoveries(damaged, nodes)));
   }
   if (passing.length > 0) {
     const next = 'an election takes a few seconds; if this persists, check the nodes that host the replicas';
@@ -144,7 +144,7 @@ function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: Cluster
       ? 'restart the node that is down, or add another one with --join'
       : 'the replicas are restored once their node comes back, is removed, or has been down for `repair.afterMs`';
   const what = `${namesOf(few)}: fewer than ${count(replicas, 'replica')} alive`;
-  return problem('shards_short', what, next, 'quorate plan list');
+  return problem('shards_under_replicated', what, next, 'quorate plan list');
 }
 
 /** Whether the shard's own nodes report that it has no leader. They notice this before the coordinator does. */

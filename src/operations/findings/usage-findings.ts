@@ -38,7 +38,7 @@ export function findInAccess({ nodes }: Facts): Finding[] {
     found.push(notice('login_optional', what, 'once all clients log in, disable anonymous access', CLOSE));
   } else if (open !== '') {
     const next = 'add an administrator, and a user for each application (docs/operations/security.md)';
-    found.push(notice('users_none', what, next, 'quorate user add admin --role admin'));
+    found.push(notice('no_users', what, next, 'quorate user add admin --role admin'));
   }
   if (plain !== '') {
     const next =
@@ -55,7 +55,7 @@ export function findInAccess({ nodes }: Facts): Finding[] {
 function checkAuditTrail({ id, metrics }: NodeFacts): Finding[] {
   const lost = metrics?.sum('audit_lost_total') ?? 0;
   if (lost === 0) return [];
-  const next = 'its log shows why. Make audit.folder writable, or record fewer commands (audit.data)';
+  const next = 'its log shows why. Make audit.directory writable, or record fewer commands (audit.data)';
   return [notice('audit_lost', `node ${id} has lost ${count(lost, 'audit trail line')} since startup`, next)];
 }
 

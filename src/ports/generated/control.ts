@@ -290,52 +290,52 @@ export const INIT_RESPONSE_MEMBER: pb.JsonMessageType<InitResponseMember> = /* @
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, addresses: NODE_ADDRESSES.schema(use) }, ['addresses'], []),
 });
 
-const FOUND_STEP = { claim: 1, genesis: 2, release: 3 } as const;
-export type FoundStep = keyof typeof FOUND_STEP;
+const BOOTSTRAP_STEP = { claim: 1, genesis: 2, release: 3 } as const;
+export type BootstrapStep = keyof typeof BOOTSTRAP_STEP;
 
-export interface FoundRequest {
-  readonly step: FoundStep;
-  readonly founder: Instance;
+export interface BootstrapRequest {
+  readonly step: BootstrapStep;
+  readonly initiator: Instance;
   /** For GENESIS, the receiver's node ID and the cluster's initial state. */
   readonly nodeId: number;
   readonly state: Uint8Array;
 }
-export const FOUND_REQUEST: pb.JsonMessageType<FoundRequest> = /* @__PURE__ */ pb.messageType({
-  required: ['step', 'founder'],
-  create: (): FoundRequest => ({ step: undefined as never, founder: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES }),
-  readField(m: pb.Draft<FoundRequest>, r: pb.WireReader, tag: number) {
+export const BOOTSTRAP_REQUEST: pb.JsonMessageType<BootstrapRequest> = /* @__PURE__ */ pb.messageType({
+  required: ['step', 'initiator'],
+  create: (): BootstrapRequest => ({ step: undefined as never, initiator: undefined as never, nodeId: 0, state: pb.EMPTY_BYTES }),
+  readField(m: pb.Draft<BootstrapRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.step = pb.readEnum(r, tag, FOUND_STEP); return;
-      case 2: m.founder = pb.readMessage(r, tag, INSTANCE, m.founder); return;
+      case 1: m.step = pb.readEnum(r, tag, BOOTSTRAP_STEP); return;
+      case 2: m.initiator = pb.readMessage(r, tag, INSTANCE, m.initiator); return;
       case 3: m.nodeId = r.expect(tag, 0).uint32(); return;
       case 4: m.state = r.expect(tag, 2).view(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<FoundRequest>) {
-    pb.writeEnum(w, 1, FOUND_STEP, m.step);
-    pb.writeMessage(w, 2, INSTANCE, m.founder, true);
+  writeFields(w: pb.WireWriter, m: Partial<BootstrapRequest>) {
+    pb.writeEnum(w, 1, BOOTSTRAP_STEP, m.step);
+    pb.writeMessage(w, 2, INSTANCE, m.initiator, true);
     pb.writeUint32(w, 3, pb.clamp32(m.nodeId));
     pb.writeBytes(w, 4, m.state);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(FOUND_STEP) }, founder: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes }, ['step', 'founder'], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(BOOTSTRAP_STEP) }, initiator: INSTANCE.schema(use), nodeId: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.bytes }, ['step', 'initiator'], []),
 });
 
-export interface FoundResponse {
+export interface BootstrapResponse {
   readonly accepted: boolean;
   /** If the step wasn't accepted, an explanation for the operator. */
   readonly reason: string;
 }
-export const FOUND_RESPONSE: pb.JsonMessageType<FoundResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): FoundResponse => ({ accepted: false, reason: '' }),
-  readField(m: pb.Draft<FoundResponse>, r: pb.WireReader, tag: number) {
+export const BOOTSTRAP_RESPONSE: pb.JsonMessageType<BootstrapResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BootstrapResponse => ({ accepted: false, reason: '' }),
+  readField(m: pb.Draft<BootstrapResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.accepted = r.expect(tag, 0).bool(); return;
       case 2: m.reason = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<FoundResponse>) {
+  writeFields(w: pb.WireWriter, m: Partial<BootstrapResponse>) {
     pb.writeBool(w, 1, m.accepted);
     pb.writeString(w, 2, m.reason);
   },
@@ -965,7 +965,7 @@ export const VERIFY_REQUEST: pb.JsonMessageType<VerifyRequest> = /* @__PURE__ */
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, timeoutMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-const VERDICT = { equal: 1, differs: 2, rotten: 3, unreachable: 4 } as const;
+const VERDICT = { equal: 1, differs: 2, corrupt: 3, unreachable: 4 } as const;
 export type Verdict = keyof typeof VERDICT;
 
 export interface VerifyResponse {
@@ -1132,18 +1132,18 @@ export const AUDIT_REQUEST: pb.JsonMessageType<AuditRequest> = /* @__PURE__ */ p
 export interface AuditResponse {
   /** Empty if the replica no longer has the hash for that index. */
   readonly hash: string;
-  readonly isRotten: boolean;
+  readonly isCorrupt: boolean;
   readonly rehashedIndex: number;
   readonly items: number;
   /** The hashes that the replica retained up to the mark, oldest first. Each is a big-endian u64 index followed by a big-endian u64 hash. */
   readonly noted: Uint8Array;
 }
 export const AUDIT_RESPONSE: pb.JsonMessageType<AuditResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): AuditResponse => ({ hash: '', isRotten: false, rehashedIndex: 0, items: 0, noted: pb.EMPTY_BYTES }),
+  create: (): AuditResponse => ({ hash: '', isCorrupt: false, rehashedIndex: 0, items: 0, noted: pb.EMPTY_BYTES }),
   readField(m: pb.Draft<AuditResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.hash = r.expect(tag, 2).text(); return;
-      case 2: m.isRotten = r.expect(tag, 0).bool(); return;
+      case 2: m.isCorrupt = r.expect(tag, 0).bool(); return;
       case 3: m.rehashedIndex = r.expect(tag, 0).uint64(); return;
       case 4: m.items = r.expect(tag, 0).uint64(); return;
       case 5: m.noted = r.expect(tag, 2).view(); return;
@@ -1152,12 +1152,12 @@ export const AUDIT_RESPONSE: pb.JsonMessageType<AuditResponse> = /* @__PURE__ */
   },
   writeFields(w: pb.WireWriter, m: Partial<AuditResponse>) {
     pb.writeString(w, 1, m.hash);
-    pb.writeBool(w, 2, m.isRotten);
+    pb.writeBool(w, 2, m.isCorrupt);
     pb.writeUint64(w, 3, pb.clamp64(m.rehashedIndex));
     pb.writeUint64(w, 4, pb.clamp64(m.items));
     pb.writeBytes(w, 5, m.noted);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { hash: pb.SCALAR_SCHEMAS.string, isRotten: pb.SCALAR_SCHEMAS.bool, rehashedIndex: pb.SCALAR_SCHEMAS.uint64, items: pb.SCALAR_SCHEMAS.uint64, noted: pb.SCALAR_SCHEMAS.bytes }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { hash: pb.SCALAR_SCHEMAS.string, isCorrupt: pb.SCALAR_SCHEMAS.bool, rehashedIndex: pb.SCALAR_SCHEMAS.uint64, items: pb.SCALAR_SCHEMAS.uint64, noted: pb.SCALAR_SCHEMAS.bytes }, [], []),
 });
 
 export interface NodeLoadRequest {
@@ -1303,17 +1303,17 @@ export interface FenceRequest {
   readonly term: number;
   readonly configurationVersion: number;
   /** True if the replica's memory is corrupt. False if its state differs from that of the other replicas. */
-  readonly isRotten: boolean;
+  readonly isCorrupt: boolean;
 }
 export const FENCE_REQUEST: pb.JsonMessageType<FenceRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): FenceRequest => ({ group: 0, replica: 0, term: 0, configurationVersion: 0, isRotten: false }),
+  create: (): FenceRequest => ({ group: 0, replica: 0, term: 0, configurationVersion: 0, isCorrupt: false }),
   readField(m: pb.Draft<FenceRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.group = r.expect(tag, 0).uint32(); return;
       case 2: m.replica = r.expect(tag, 0).uint32(); return;
       case 3: m.term = r.expect(tag, 0).uint64(); return;
       case 4: m.configurationVersion = r.expect(tag, 0).uint64(); return;
-      case 5: m.isRotten = r.expect(tag, 0).bool(); return;
+      case 5: m.isCorrupt = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -1322,9 +1322,9 @@ export const FENCE_REQUEST: pb.JsonMessageType<FenceRequest> = /* @__PURE__ */ p
     pb.writeUint32(w, 2, pb.clamp32(m.replica));
     pb.writeUint64(w, 3, pb.clamp64(m.term));
     pb.writeUint64(w, 4, pb.clamp64(m.configurationVersion));
-    pb.writeBool(w, 5, m.isRotten);
+    pb.writeBool(w, 5, m.isCorrupt);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, replica: pb.SCALAR_SCHEMAS.uint32, term: pb.SCALAR_SCHEMAS.uint64, configurationVersion: pb.SCALAR_SCHEMAS.uint64, isRotten: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, replica: pb.SCALAR_SCHEMAS.uint32, term: pb.SCALAR_SCHEMAS.uint64, configurationVersion: pb.SCALAR_SCHEMAS.uint64, isCorrupt: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface FenceResponse {
@@ -2459,12 +2459,12 @@ export interface RestoreState {
   readonly shardsDone: number;
   readonly shardsTotal: number;
   /** The number of keys without a TTL in the finished shards. */
-  readonly lastingKeys: number;
+  readonly persistentKeys: number;
   /** True once all keys have been restored and the settings are being written. */
   readonly isFinishing: boolean;
 }
 export const RESTORE_STATE: pb.JsonMessageType<RestoreState> = /* @__PURE__ */ pb.messageType({
-  create: (): RestoreState => ({ id: '', backup: '', source: '', options: '', closesCluster: false, shardsDone: 0, shardsTotal: 0, lastingKeys: 0, isFinishing: false }),
+  create: (): RestoreState => ({ id: '', backup: '', source: '', options: '', closesCluster: false, shardsDone: 0, shardsTotal: 0, persistentKeys: 0, isFinishing: false }),
   readField(m: pb.Draft<RestoreState>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 2).text(); return;
@@ -2474,7 +2474,7 @@ export const RESTORE_STATE: pb.JsonMessageType<RestoreState> = /* @__PURE__ */ p
       case 5: m.closesCluster = r.expect(tag, 0).bool(); return;
       case 6: m.shardsDone = r.expect(tag, 0).uint32(); return;
       case 7: m.shardsTotal = r.expect(tag, 0).uint32(); return;
-      case 8: m.lastingKeys = r.expect(tag, 0).uint64(); return;
+      case 8: m.persistentKeys = r.expect(tag, 0).uint64(); return;
       case 9: m.isFinishing = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
@@ -2487,10 +2487,10 @@ export const RESTORE_STATE: pb.JsonMessageType<RestoreState> = /* @__PURE__ */ p
     pb.writeBool(w, 5, m.closesCluster);
     pb.writeUint32(w, 6, pb.clamp32(m.shardsDone));
     pb.writeUint32(w, 7, pb.clamp32(m.shardsTotal));
-    pb.writeUint64(w, 8, pb.clamp64(m.lastingKeys));
+    pb.writeUint64(w, 8, pb.clamp64(m.persistentKeys));
     pb.writeBool(w, 9, m.isFinishing);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.string, backup: pb.SCALAR_SCHEMAS.string, source: pb.SCALAR_SCHEMAS.string, options: pb.SCALAR_SCHEMAS.string, closesCluster: pb.SCALAR_SCHEMAS.bool, shardsDone: pb.SCALAR_SCHEMAS.uint32, shardsTotal: pb.SCALAR_SCHEMAS.uint32, lastingKeys: pb.SCALAR_SCHEMAS.uint64, isFinishing: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.string, backup: pb.SCALAR_SCHEMAS.string, source: pb.SCALAR_SCHEMAS.string, options: pb.SCALAR_SCHEMAS.string, closesCluster: pb.SCALAR_SCHEMAS.bool, shardsDone: pb.SCALAR_SCHEMAS.uint32, shardsTotal: pb.SCALAR_SCHEMAS.uint32, persistentKeys: pb.SCALAR_SCHEMAS.uint64, isFinishing: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 const RESTORE_STATE_ACTION = { get: 1, set: 2 } as const;
@@ -2546,7 +2546,7 @@ export const RESTORE_STATE_RESPONSE: pb.JsonMessageType<RestoreStateResponse> = 
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { restore: { ...RESTORE_STATE.schema(use), nullable: true }, nowMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
-const RESTORE_SHARD_ACTION = { count: 1, add: 2, put: 3, clear: 4, count_lasting: 5, skip_versions: 6 } as const;
+const RESTORE_SHARD_ACTION = { count: 1, add: 2, put: 3, clear: 4, count_persistent: 5, skip_versions: 6 } as const;
 export type RestoreShardAction = keyof typeof RESTORE_SHARD_ACTION;
 
 export interface RestoreShardRequest {
@@ -2797,9 +2797,9 @@ export interface NodeInfo {
   readonly replicas: number;
   readonly leaders: number;
   /** The running nodes that report that they receive no messages from this node. */
-  readonly unheardBy: readonly number[];
+  readonly unreachableFrom: readonly number[];
   /** Whether the node has been down so often that rebalancing assigns it no replicas. */
-  readonly isUnsteady: boolean;
+  readonly isFlapping: boolean;
   readonly versions: {
     /** The inclusive range of cluster versions that the node's build supports. */
     readonly min: number;
@@ -2808,7 +2808,7 @@ export interface NodeInfo {
 }
 export const NODE_INFO: pb.JsonMessageType<NodeInfo> = /* @__PURE__ */ pb.messageType({
   required: ['addresses'],
-  create: (): NodeInfo => ({ versions: { min: 0, max: 0 }, id: 0, state: '', isAlive: false, addresses: undefined as never, labels: [], weight: 0, bootNumber: 0, replicas: 0, leaders: 0, unheardBy: [], isUnsteady: false }),
+  create: (): NodeInfo => ({ versions: { min: 0, max: 0 }, id: 0, state: '', isAlive: false, addresses: undefined as never, labels: [], weight: 0, bootNumber: 0, replicas: 0, leaders: 0, unreachableFrom: [], isFlapping: false }),
   readField(m: pb.Draft<NodeInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
@@ -2822,8 +2822,8 @@ export const NODE_INFO: pb.JsonMessageType<NodeInfo> = /* @__PURE__ */ pb.messag
       case 9: m.versions.max = r.expect(tag, 0).uint32(); return;
       case 10: m.replicas = r.expect(tag, 0).uint32(); return;
       case 11: m.leaders = r.expect(tag, 0).uint32(); return;
-      case 12: m.unheardBy = pb.readUint32List(r, tag, m.unheardBy); return;
-      case 13: m.isUnsteady = r.expect(tag, 0).bool(); return;
+      case 12: m.unreachableFrom = pb.readUint32List(r, tag, m.unreachableFrom); return;
+      case 13: m.isFlapping = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -2839,10 +2839,10 @@ export const NODE_INFO: pb.JsonMessageType<NodeInfo> = /* @__PURE__ */ pb.messag
     pb.writeUint32(w, 9, pb.clamp32(m.versions?.max));
     pb.writeUint32(w, 10, pb.clamp32(m.replicas));
     pb.writeUint32(w, 11, pb.clamp32(m.leaders));
-    pb.writeUint32List(w, 12, m.unheardBy);
-    pb.writeBool(w, 13, m.isUnsteady);
+    pb.writeUint32List(w, 12, m.unreachableFrom);
+    pb.writeBool(w, 13, m.isFlapping);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.string, isAlive: pb.SCALAR_SCHEMAS.bool, addresses: NODE_ADDRESSES.schema(use), labels: pb.listSchema(pb.SCALAR_SCHEMAS.string), weight: pb.SCALAR_SCHEMAS.uint32, bootNumber: pb.SCALAR_SCHEMAS.uint32, replicas: pb.SCALAR_SCHEMAS.uint32, leaders: pb.SCALAR_SCHEMAS.uint32, unheardBy: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), isUnsteady: pb.SCALAR_SCHEMAS.bool, versions: pb.objectSchema(use, { min: pb.SCALAR_SCHEMAS.uint32, max: pb.SCALAR_SCHEMAS.uint32 }, [], []) }, ['addresses'], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, state: pb.SCALAR_SCHEMAS.string, isAlive: pb.SCALAR_SCHEMAS.bool, addresses: NODE_ADDRESSES.schema(use), labels: pb.listSchema(pb.SCALAR_SCHEMAS.string), weight: pb.SCALAR_SCHEMAS.uint32, bootNumber: pb.SCALAR_SCHEMAS.uint32, replicas: pb.SCALAR_SCHEMAS.uint32, leaders: pb.SCALAR_SCHEMAS.uint32, unreachableFrom: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), isFlapping: pb.SCALAR_SCHEMAS.bool, versions: pb.objectSchema(use, { min: pb.SCALAR_SCHEMAS.uint32, max: pb.SCALAR_SCHEMAS.uint32 }, [], []) }, ['addresses'], []),
 });
 
 export interface ShardInfo {
@@ -4776,7 +4776,7 @@ export const CONTROL_SERVICE = {
   /** Creates a cluster from the servers that are waiting for one. */
   init: { path: '/quorate.v1.Control/Init', request: INIT_REQUEST, response: INIT_RESPONSE },
   /** Nodes only. Sent by the bootstrap node to the other initial members of a new cluster. */
-  found: { path: '/quorate.v1.Control/Found', request: FOUND_REQUEST, response: FOUND_RESPONSE },
+  bootstrap: { path: '/quorate.v1.Control/Bootstrap', request: BOOTSTRAP_REQUEST, response: BOOTSTRAP_RESPONSE },
   /** Nodes only. A group's leader reports the group's membership to the meta group's leader. */
   report: { path: '/quorate.v1.Control/Report', request: REPORT_REQUEST, response: REPORT_RESPONSE },
   /** Transfers a shard's leadership. Returns once the new leader is known. */

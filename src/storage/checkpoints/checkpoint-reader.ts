@@ -192,7 +192,7 @@ function endsWithFooter(tail: Uint8Array): boolean {
 }
 
 function damaged(what: string): StorageError {
-  return new StorageError('DAMAGED_CHECKPOINT', `checkpoint file: ${what}`);
+  return new StorageError('CORRUPT_CHECKPOINT', `checkpoint file: ${what}`);
 }
 
 function truncated(endsAt: number, neededTo: number): StorageError {
@@ -206,7 +206,7 @@ export function asDamaged(thrown: unknown): StorageError {
   const isUnknown = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
     (kind) => thrown instanceof kind,
   );
-  const code = isUnknown ? 'UNKNOWN_CHECKPOINT_VERSION' : 'DAMAGED_CHECKPOINT';
+  const code = isUnknown ? 'UNKNOWN_CHECKPOINT_VERSION' : 'CORRUPT_CHECKPOINT';
   return new StorageError(code, `checkpoint file: ${toError(thrown).message}`, { cause: thrown });
 }
 

@@ -82,7 +82,7 @@ export class FileReceiver implements CheckpointReceiver {
       done(error, null, null);
     };
     this.verify((error, facts) => {
-      if (error || !facts) return fail(error ?? new StorageError('DAMAGED_CHECKPOINT', 'nothing was read'));
+      if (error || !facts) return fail(error ?? new StorageError('CORRUPT_CHECKPOINT', 'nothing was read'));
       const { meta } = facts;
       const file = checkpointName(meta.index, meta.term);
       this.isClosed = true;

@@ -141,7 +141,7 @@ class FileCheckpoints implements CheckpointStore {
     this.scan(group, pointer, loader, paced, (error, facts) => {
       const failure = error ?? finishLoad(loader);
       if (failure || !facts) {
-        const known = failure ?? new StorageError('DAMAGED_CHECKPOINT', 'nothing was read');
+        const known = failure ?? new StorageError('CORRUPT_CHECKPOINT', 'nothing was read');
         loader.drop();
         this.onFailure('load', group, pointer.index, known);
         return done(known, null, 0);

@@ -245,7 +245,7 @@ export class Generations {
       if (error && !isCorruption(error)) return done(error, null);
       if (found.entries.length > 0) return done(null, found.entries);
       const what = `group ${group}: log entry ${lo} is missing or corrupt`;
-      done(new StorageError('DAMAGED_ENTRY', what, { cause: error }), null);
+      done(new StorageError('CORRUPT_ENTRY', what, { cause: error }), null);
     });
   }
 

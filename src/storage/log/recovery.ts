@@ -97,7 +97,7 @@ export class LogRecovery {
         'the log is empty although data was written to it; it was probably removed or replaced',
       );
     if (this.damagedNodeRecord === null) return null;
-    return new StorageError('DAMAGED_NODE_RECORD', `the node record "${this.damagedNodeRecord}" is corrupt`);
+    return new StorageError('CORRUPT_NODE_RECORD', `the node record "${this.damagedNodeRecord}" is corrupt`);
   }
 
   readonly firstIndexToVerify = (group: GroupId): LogIndex => this.groupOf(group).firstIndexToVerify;

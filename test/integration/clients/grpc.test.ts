@@ -81,7 +81,7 @@ describe('gRPC before the cluster exists', () => {
   it('rejects calls with a reason, and reports that it is not serving', async () => {
     const { code, error } = await client().call('Get', { key: key('k') });
     expect(code).toBe('UNAVAILABLE');
-    expect(error).toMatchObject({ reason: 'REASON_NOT_INITIALISED' });
+    expect(error).toMatchObject({ reason: 'REASON_NOT_INITIALIZED' });
     expect(Number(error?.['retryAfterMs'])).toBeGreaterThan(0);
     expect(await client().health('')).toBe('NOT_SERVING');
     expect(await client().health('quorate.v1.Cache')).toBe('NOT_SERVING');

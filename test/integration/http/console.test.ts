@@ -276,7 +276,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await see('(integer) 1');
     const auditFile = `${nodes[0]?.folder}/audit/data.jsonl`;
     await until(
-      () => existsSync(auditFile) && /"protocol":"http","act":"del"/.test(readFileSync(auditFile, 'utf8')),
+      () => existsSync(auditFile) && /"protocol":"http","action":"del"/.test(readFileSync(auditFile, 'utf8')),
       'the command is in the audit trail',
     );
     for (const key of ['ArrowUp', 'ArrowUp', 'ArrowUp', 'ArrowDown'])

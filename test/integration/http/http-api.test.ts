@@ -400,7 +400,7 @@ describe('access', () => {
     expect((await readUntil(events, ({ event }) => event === 'failure')).at(-1)?.data).toMatchObject({
       error: { code: 'UNAUTHENTICATED' },
     });
-    const recorded = /"user":"root"[^\n]*"protocol":"http","act":"users\|removeUser"/;
+    const recorded = /"user":"root"[^\n]*"protocol":"http","action":"users\|removeUser"/;
     await until(
       () => recorded.test(readFileSync(`${nodes[0]?.folder}/audit/admin.jsonl`, 'utf8')),
       'the audit trail has it',

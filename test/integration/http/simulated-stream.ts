@@ -34,8 +34,8 @@ export function thousandNodes(): string {
     versions: { min: 7, max: 7 },
     replicas: 12,
     leaders: 4,
-    unheardBy: [],
-    isUnsteady: false,
+    unreachableFrom: [],
+    isFlapping: false,
   }));
   const shards = [0, ...numbers(4096)].map((id) => ({
     id,

@@ -30,14 +30,14 @@ beforeAll(async () => {
 afterAll(() => sandbox.close());
 
 interface Diagnosis {
-  readonly well: boolean;
+  readonly healthy: boolean;
   readonly findings: readonly { readonly what: string; readonly commands: readonly string[] }[];
 }
 
 async function diagnose(endpoint: string): Promise<Diagnosis> {
   const { code, out } = await sandbox.run('doctor', '--json', '--endpoint', endpoint);
   const diagnosis = JSON.parse(out) as Diagnosis;
-  expect(code).toBe(diagnosis.well ? 0 : 1);
+  expect(code).toBe(diagnosis.healthy ? 0 : 1);
   return diagnosis;
 }
 
@@ -66,7 +66,7 @@ it(
       expect.stringContaining('is rejecting writes'),
     );
     await restart(second, '0');
-    await until(async () => (await diagnose(first.grpc)).well, 'all is well with room on the disk');
+    await until(async () => (await diagnose(first.grpc)).healthy, 'all is well with room on the disk');
 
     await third.kill();
     const findRemoval = async (): Promise<string | undefined> =>
@@ -77,7 +77,7 @@ it(
     fourth.start();
     await untilReady(fourth, 'the new node is ready');
     await follow((await findRemoval()) ?? '');
-    await until(async () => (await diagnose(first.grpc)).well, 'all is well without the dead node');
+    await until(async () => (await diagnose(first.grpc)).healthy, 'all is well without the dead node');
     for (let i = 0; i < KEYS; i++) expect(await client.call('GET', `key:${i}`)).toBe(`value ${i}`);
     client.close();
   },
@@ -111,7 +111,7 @@ it(
     renewed.start();
     await untilReady(renewed, 'it is back');
     expect((await statusOf(sandbox, renewed.grpc))?.nodeId).toBeGreaterThan(Number(id));
-    await until(async () => (await diagnose(first.grpc)).well, 'all is well');
+    await until(async () => (await diagnose(first.grpc)).healthy, 'all is well');
     const client = await RespClient.connect(renewed.resp);
     for (let i = 0; i < KEYS; i++) expect(await client.call('GET', `key:${i}`)).toBe(`value ${i}`);
     client.close();

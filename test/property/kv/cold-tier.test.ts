@@ -138,7 +138,7 @@ test.each([1, 2])('seed %i', (seed) => {
     }
     source.release();
     while (rehash.step());
-    expect(rehash.isRotten).toBe(false);
+    expect(rehash.isCorrupt).toBe(false);
     const follower = loadedFrom(chunks, { valueBytesMax: 1 << 20, scripts: scriptRunner });
     expect(follower.stateHash()).toBe(hash);
     tiered.log.slice(applied).forEach((entry, i) => follower.apply(applied + 1 + i, 1, entry, null));

@@ -23,7 +23,7 @@ import { seedsToPlay } from '../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { latin1Bytes } from '../../unit/api/resp/recorded-calls.js';
 import { chunksOf, cmd, encodeEntry, loadedFrom } from '../../unit/kv/kv-driver.js';
-import { isRotten, liveBlocks, stateOf, TypesDriver } from '../../unit/kv/types/types-driver.js';
+import { isCorrupt, liveBlocks, stateOf, TypesDriver } from '../../unit/kv/types/types-driver.js';
 
 const MIB = 1024 * 1024;
 const LIMITS = { requestStepsMax: 1_000_000, requestMemoryBytesMax: 4 * MIB };
@@ -166,7 +166,7 @@ test.each(TYPE_NAMES)('commands on a %s survive hostile arguments', (type) => {
         expect([kv.lastVersion, kv.charge], words.join(' ').slice(0, 200)).toEqual([lastVersion, charge]);
       }
     }
-    expect(isRotten(twin)).toBe(false);
+    expect(isCorrupt(twin)).toBe(false);
     const restored = loadedFrom(chunksOf(twin), PAUSING);
     twin.close();
     twin = restored;

@@ -106,6 +106,6 @@ test.each([1, 2, 3])('pauses change nothing, and a failed transaction leaves no 
   }
   const rehash = pausing.rehash();
   while (rehash.step());
-  expect(rehash.isRotten).toBe(false);
+  expect(rehash.isCorrupt).toBe(false);
   expect(Math.min(pauses, rollbacks)).toBeGreaterThan(30);
 });

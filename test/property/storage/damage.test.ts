@@ -85,7 +85,7 @@ function describeNode(world: StorageWorld, log: LogStore): Found {
 function judge(world: StorageWorld, whole: Found, what: string): number | 'refused' {
   const { error, value: log } = world.openOutcome();
   if (error !== null || log === null) {
-    expect(['DAMAGED_NODE_RECORD'], what).toContain(error?.code);
+    expect(['CORRUPT_NODE_RECORD'], what).toContain(error?.code);
     return 'refused';
   }
   const found = describeNode(world, log);

@@ -226,7 +226,7 @@ test('E240 a corrupt or missing archive file is rejected before any write, and t
     );
     const listing = JSON.parse((await world.quorate('backup list backups --json')).out) as TargetListing;
     expect(listing).toMatchObject({
-      backups: [{ state: 'damaged', cuts: 1 }],
+      backups: [{ state: 'corrupt', cuts: 1 }],
       windows: [{ toMs: cuts[1]?.cutMs }],
     });
     files.set(name, bytes);

@@ -176,7 +176,7 @@ test('H3 a backup to a target that is full or loses a file fails with a message 
   await world.json(CREATE);
   store.files.delete(store.find('shard-1.ckpt'));
   await world.json(CREATE);
-  expect(await states(world)).toEqual(['damaged', 'complete']);
+  expect(await states(world)).toEqual(['corrupt', 'complete']);
   expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 100 });
 });
 

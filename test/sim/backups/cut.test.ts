@@ -60,7 +60,7 @@ async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record
   const numbers: Record<string, number> = {};
   const text = (bytes: Uint8Array, start: number, end: number): string =>
     Buffer.from(bytes.subarray(start, end)).toString();
-  const { troubles } = await verifyBackup(
+  const { problems } = await verifyBackup(
     { monoMs: () => 0, sleep: () => Promise.resolve() },
     {
       ...{ target: new Target(store, BACKUP_ADAPTERS), secret: null, backup },
@@ -71,7 +71,7 @@ async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record
     },
     () => undefined,
   );
-  expect(troubles).toEqual([]);
+  expect(problems).toEqual([]);
   return numbers;
 }
 

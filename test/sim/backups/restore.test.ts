@@ -156,10 +156,10 @@ test('H7 a restore that is killed at any step leaves the cluster empty, closed o
     isKilled = await copy.kill(RESTORE, steps);
     copy.run(500);
     const found = copy.contents(keys);
-    const { troubles } = await copy.json<{ troubles: string[] }>('status');
+    const { problems } = await copy.json<{ problems: string[] }>('status');
     const state = found === empty ? 'empty' : found === contents ? 'whole' : 'closed';
     seen.add(state);
-    expect(troubles.join().includes('is unfinished')).toBe(state === 'closed');
+    expect(problems.join().includes('is unfinished')).toBe(state === 'closed');
     if (state === 'closed') {
       expect(found).toMatch(/LOADING.*\n.*LOADING/);
       if (steps % 2 === 0) {

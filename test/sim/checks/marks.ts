@@ -46,7 +46,7 @@ export const MARKS = [
   'ended_for_full_disk',
   'ended_for_failed_write',
   'node_refused_directory',
-  'clock_off',
+  'clock_skew',
   'stale_frame',
   'outcome_unknown',
   'forward_failed',
@@ -58,7 +58,7 @@ export const MARKS = [
   'cold_read',
   'feed_resync',
   'feed_ahead',
-  'plan_begun',
+  'plan_started',
   'plan_over',
   'removed_node_ended',
   'work_budget_exceeded',
@@ -76,7 +76,7 @@ export type Mark = (typeof MARKS)[number];
 
 /** Too rare to guarantee in a batch that runs for minutes. */
 const NOT_REQUIRED: ReadonlySet<Mark> = new Set([
-  'clock_off',
+  'clock_skew',
   'overloaded',
   'second_snapshot_in_a_life',
   'stale_frame',
@@ -96,11 +96,12 @@ const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
   'replica is suspect and has stopped': 'fell_silent',
   'corrupt log records': 'damaged_record',
   'checkpoint is corrupt, falling back': 'checkpoint_fallback',
-  'plan started': 'plan_begun',
+  'plan started': 'plan_started',
   'plan finished': 'plan_over',
   'snapshot rejected': 'snapshot_refused',
   'disk space is low': 'disk_low',
-  "this node's clock differs from most other nodes; transferring leadership away where possible": 'clock_off',
+  "this node's clock differs from most other nodes; transferring leadership away where possible":
+    'clock_skew',
 };
 const OF_FIGURES: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',

@@ -78,7 +78,7 @@ test('a node exits on a corrupt record without applying the write, and applies i
   world.run(1000);
   for (const bytes of must(disks[0], 'disk').records.values()) bytes.fill(0, 10, 20);
   expect(() => ask('APPEND', 'key', 'x')).toThrow('cold tier: a record failed its CRC check');
-  expect([machine.life, machine.endedBy]).toEqual([null, 'DAMAGED_COLD_RECORD']);
+  expect([machine.life, machine.endedBy]).toEqual([null, 'CORRUPT_COLD_RECORD']);
   untilBack();
   expect(ask('GET', 'key')).toBe(`${'v'.repeat(3000)}x`);
 });

@@ -121,7 +121,7 @@ test('E168 a node is rejected if its state has replicas but lost the drain that 
   machine.disk.flipStoreBit(STATE, 1, 1);
   cluster.start(machine);
   world.until('whole again', 90_000, () => whatIsMissing(cluster));
-  expect(machine.endedBy).toBe('DAMAGED_NODE_RECORD');
+  expect(machine.endedBy).toBe('CORRUPT_NODE_RECORD');
   expect(ask(world, other, 'GET', KEY)).toMatchObject({ text: 'kept' });
 });
 

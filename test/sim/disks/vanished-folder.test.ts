@@ -19,7 +19,7 @@ test('E171 a node whose data directory is removed exits, and rejoins as a new no
   machine.isDamaged = true;
   machine.disk.removeAll();
   world.until('it ended', NOTICED_MS_MAX, () => (machine.life === null ? null : 'it runs'));
-  expect(machine.endedBy).toBe('FOLDER_GONE');
+  expect(machine.endedBy).toBe('DIRECTORY_GONE');
   world.until('another node is there', 30_000, () =>
     (cluster.status(machine)?.nodeId ?? 0) > nodeId ? null : 'it is no member',
   );
@@ -43,7 +43,7 @@ test('E171 a node whose data directory is replaced with an older copy exits, and
   machine.disk.removeAll();
   copy.copyTo(machine.disk);
   world.until('it ended', NOTICED_MS_MAX, () => (machine.life === null ? null : 'it runs'));
-  expect(machine.endedBy).toBe('FOLDER_GONE');
+  expect(machine.endedBy).toBe('DIRECTORY_GONE');
   world.until('the copy is refused', 30_000, () => (machine.isLeftOut ? null : 'not yet'));
   expect(machine.endedBy).toBe('OLD_DATA_DIRECTORY');
 });

@@ -4,11 +4,11 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());
 
-test('finding users_none, login_optional, tls_off: the cluster is secured step by step', async () => {
+test('finding no_users, login_optional, tls_off: the cluster is secured step by step', async () => {
   const world = await DoctorWorld.settled(2, 35);
   world.accepted.clear();
   vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
-  const open = await world.find('users_none');
+  const open = await world.find('no_users');
   expect(open.what).toBe('other machines can connect without logging in to grpc, resp, http of node 1, 2, 3');
   await world.follow(open);
   await world.follow(await world.find('login_optional'));
@@ -26,7 +26,7 @@ test('finding users_none, login_optional, tls_off: the cluster is secured step b
 test('finding recovery_on: the node is started without it', async () => {
   const world = await DoctorWorld.settled(2, 36);
   world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: true } });
-  expect((await world.find('recovery_on')).severity).toBe('wrong');
+  expect((await world.find('recovery_on')).severity).toBe('problem');
   world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: false } });
   await world.untilGone();
 });
@@ -41,7 +41,7 @@ test('finding audit_lost: once the directory is writable, the audit trail record
   auditFiles.error = null;
   await world.type(change);
   expect(auditFiles.lines.admin.slice(-2)).toMatchObject([
-    { act: 'config|reset' },
-    { act: 'lost', count: 1 },
+    { action: 'config|reset' },
+    { action: 'lost', count: 1 },
   ]);
 });

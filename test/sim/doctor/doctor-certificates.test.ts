@@ -24,7 +24,7 @@ test('finding certificate_expires: its files are replaced', async () => {
     next: expect.stringContaining('quorate cert node'),
   });
   days = 6;
-  expect((await world.find('certificate_expires')).severity).toBe('wrong');
+  expect((await world.find('certificate_expires')).severity).toBe('problem');
   days = -1;
   expect((await world.find('certificate_expires')).what).toContain('has expired');
   days = 30;

@@ -27,7 +27,7 @@ test('finding shards_inconsistent: a restart repairs a shard with one replica', 
   const [machine] = world.three;
   damage(world, machine);
   const [command] = (await world.find('shards_inconsistent')).commands;
-  expect((await world.type(`${command} --endpoint ${machine.settings.grpc}`)).out).toContain('rotten');
+  expect((await world.type(`${command} --endpoint ${machine.settings.grpc}`)).out).toContain('corrupt');
   world.restart(machine);
   world.run(10_000);
   await world.untilGone('shards_inconsistent');

@@ -36,7 +36,7 @@ test('finding replicas_suspect: they are replaced automatically', async () => {
   await world.untilGone();
 });
 
-test('finding log_damaged: the replicas are replaced automatically, and the disk gets another chance', async () => {
+test('finding log_corrupt: the replicas are replaced automatically, and the disk gets another chance', async () => {
   const world = await DoctorWorld.settled(2, 31);
   work(world);
   const [, second] = world.three;
@@ -44,7 +44,7 @@ test('finding log_damaged: the replicas are replaced automatically, and the disk
   const isReplicaId = (key: Uint8Array): boolean => key[4] === RecordKind.replica;
   expect(second.disk.flipStoredValue(STATE, isReplicaId)).toBe(true);
   world.cluster.start(second);
-  const finding = await world.find('log_damaged');
+  const finding = await world.find('log_corrupt');
   expect(finding.next).toMatch(/^its replicas are replaced automatically\. If it happens again/);
   await world.untilGone('replicas_suspect');
   // The finding is reported until the node restarts, and by then everything is repaired.
@@ -67,7 +67,7 @@ test('finding disk_failing: another node joins, and the affected node is drained
   const empty = await world.find('disk_failing');
   expect(empty.next).toMatch(/^it has been drained/);
   await world.follow(empty);
-  await world.untilGone('disk_failing', 'node_away');
+  await world.untilGone('disk_failing', 'node_down');
 });
 
 test('finding disk_full, disk_nearly_full: disk space is freed', async () => {
@@ -126,11 +126,11 @@ test('finding checkpoints_failed: a checkpoint is unreadable at startup, and the
   await world.follow(await world.find('checkpoints_failed'));
 });
 
-test('finding clock_off: the clock is corrected', async () => {
+test('finding clock_skew: the clock is corrected', async () => {
   const world = await DoctorWorld.settled(2, 28);
   const { clock } = world.three[1];
   clock.wallOffsetMs -= 450;
-  expect((await world.find('clock_off')).what).toMatch(/^node 2: its clock is 4\d\d ms behind/);
+  expect((await world.find('clock_skew')).what).toMatch(/^node 2: its clock is 4\d\d ms behind/);
   clock.wallOffsetMs += 450;
   await world.untilGone();
 });
@@ -160,12 +160,12 @@ test('finding loop_slow: the process gets more CPU', async () => {
   await world.untilGone();
 });
 
-test('finding open_files_few: the node is started with a higher limit', async () => {
+test('finding open_file_limit_low: the node is started with a higher limit', async () => {
   const world = await DoctorWorld.settled(2, 32);
   const [, second] = world.three;
   const labels = { reason: 'open_files' };
   second.life?.metrics.counter('connections_rejected_total', 'Connections refused', labels).inc(3);
-  expect((await world.find('open_files_few')).next).toContain('ulimit -n');
+  expect((await world.find('open_file_limit_low')).next).toContain('ulimit -n');
   world.restart(second);
   await world.untilGone();
 });

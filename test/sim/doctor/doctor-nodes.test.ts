@@ -12,20 +12,20 @@ function wipe(world: DoctorWorld, machine: Machine): void {
   machine.nodeId = 0;
 }
 
-test('finding node_away: the node is restarted, or is replaced and removed', async () => {
+test('finding node_down: the node is restarted, or is replaced and removed', async () => {
   const world = await DoctorWorld.settled(2, 1);
   const [, , third] = world.three;
   world.cluster.crash(third, 'kill');
-  const { next } = await world.find('node_away');
+  const { next } = await world.find('node_down');
   expect(next).toMatch(/^restart it .*\. If it is permanently lost, start a replacement with --join/);
   world.cluster.start(third);
   await world.untilGone();
 
   world.cluster.leaveOut(third);
-  await world.find('node_away');
+  await world.find('node_down');
   world.cluster.add();
   world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
-  await world.follow(await world.find('node_away'));
+  await world.follow(await world.find('node_down'));
   await world.untilGone();
 });
 
@@ -36,7 +36,7 @@ test('finding address_taken: a wiped node that starts with the same flags replac
   world.cluster.start(third);
   world.until('joined', 20_000, () => (world.cluster.status(third)?.nodeId === 4 ? null : 'not yet'));
   const finding = await world.find('address_taken');
-  expect(finding).toMatchObject({ severity: 'wrong', what: "node 4 is running at node 3's address" });
+  expect(finding).toMatchObject({ severity: 'problem', what: "node 4 is running at node 3's address" });
   expect(finding.commands).toEqual([expect.stringMatching(/^quorate node remove 3 /)]);
   expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('connection_broken');
   await world.follow(finding);
@@ -78,7 +78,7 @@ test('finding node_joining: the node is admitted', async () => {
   await world.untilGone();
 });
 
-test('finding node_unsteady: once the node is healthy, the command gives it replicas', async () => {
+test('finding node_flapping: once the node is healthy, the command gives it replicas', async () => {
   const world = await DoctorWorld.settled(4, 6, { nodes: 4 });
   world.set('repair.afterMs', '5000');
   const [, , machine] = world.three;
@@ -88,7 +88,7 @@ test('finding node_unsteady: once the node is healthy, the command gives it repl
     world.cluster.start(machine);
     world.run(20_000);
   }
-  const finding = await world.find('node_unsteady');
+  const finding = await world.find('node_flapping');
   const held = (): number => world.look()?.nodes.find(({ id }) => id === machine.nodeId)?.replicas ?? 0;
   const before = held();
   await world.follow(finding);
@@ -138,13 +138,13 @@ test('finding metrics_missing: its HTTP listener is opened to this machine', asy
   await world.untilGone();
 });
 
-test('finding address_wrong: the node is started with the correct address to join', async () => {
+test('finding wrong_address: the node is started with the correct address to join', async () => {
   const world = await DoctorWorld.settled(2, 11);
   const [, second, third] = world.three;
   const { join } = second.settings;
   world.restart(second, { join: ['nowhere:7600'] });
   world.cluster.crash(third, 'kill');
-  const finding = await world.find('address_wrong');
+  const finding = await world.find('wrong_address');
   expect([finding.what, finding.next]).toEqual([
     expect.stringContaining('nowhere:7600'),
     expect.stringContaining('correct address'),

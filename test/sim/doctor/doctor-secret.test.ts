@@ -20,6 +20,6 @@ test('finding secret_missing: a node whose secret file is corrupt cannot rejoin 
   const { out } = await world.type('quorate join-token --endpoint n1:7600');
   network.tokens.set(third.settings.peer, parseJoinToken(out));
   world.restart(third);
-  await world.untilGone('secret_missing', 'node_away');
+  await world.untilGone('secret_missing', 'node_down');
   expect(network.disagreement()).toBeNull();
 });

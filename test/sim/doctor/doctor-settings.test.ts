@@ -21,7 +21,7 @@ test('finding memory_full: writes are rejected until the command raises the limi
   expect(fill(world, 200)).toBeGreaterThan(50);
   const finding = await world.find('memory_full');
   expect(finding).toMatchObject({
-    severity: 'wrong',
+    severity: 'problem',
     what: expect.stringContaining('is rejecting writes') as string,
   });
   expect(finding.commands).toEqual([expect.stringMatching(/^quorate config reset memory\.maxItems /)]);
@@ -61,11 +61,11 @@ test('finding keys_evicted: an operator who needs every key can reject writes in
   expect(fill(world, 200)).toBeGreaterThan(50);
 });
 
-test('finding settings_unequal: the nodes are started with the same values', async () => {
+test('finding settings_differ: the nodes are started with the same values', async () => {
   const world = await DoctorWorld.settled(2, 4, { reads: 'quorum' });
   const [, second] = world.three;
   world.restart(second, { reads: 'lease' });
-  const finding = await world.find('settings_unequal');
+  const finding = await world.find('settings_differ');
   expect(finding.next).toMatch(/^restart the nodes one at a time with --reads quorum/);
   world.restart(second, { reads: 'quorum' });
   await world.untilGone();
@@ -89,9 +89,9 @@ test('finding rebalance_manual: the command rebalances the nodes', async () => {
   expect(held()).toBeGreaterThan(2);
 });
 
-test('finding replicas_few: more nodes, then more replicas', async () => {
+test('finding too_few_replicas: more nodes, then more replicas', async () => {
   const world = new DoctorWorld(2, 7, { nodes: 1 });
-  const finding = await world.find('replicas_few');
+  const finding = await world.find('too_few_replicas');
   expect(finding.next).toMatch(/^start more nodes with --join/);
   world.cluster.add();
   world.cluster.add();
@@ -100,7 +100,7 @@ test('finding replicas_few: more nodes, then more replicas', async () => {
   await world.untilGone();
 });
 
-test('finding nodes_few: another node joins', async () => {
+test('finding too_few_nodes: another node joins', async () => {
   const world = new DoctorWorld(2, 8, { nodes: 2, isUnfounded: true });
   const founding = { shards: 2, replicas: 3, waitMs: 2_000, allowFewer: true };
   let why: string | null = 'no answer';
@@ -111,7 +111,7 @@ test('finding nodes_few: another node joins', async () => {
     });
   found();
   world.until('founded', 20_000, () => why ?? (world.cluster.ready ? null : 'not ready'));
-  expect((await world.find('nodes_few')).next).toBe('start more nodes with --join');
+  expect((await world.find('too_few_nodes')).next).toBe('start more nodes with --join');
   world.cluster.add();
   await world.untilGone();
 });

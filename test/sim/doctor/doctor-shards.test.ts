@@ -68,7 +68,7 @@ test('finding meta_group_lost: the other nodes are permanently lost, and the sug
   world.cluster.add();
   world.cluster.add();
   world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
-  for (let i = 0; i < 2; i++) await world.follow(await world.find('node_away'));
+  for (let i = 0; i < 2; i++) await world.follow(await world.find('node_down'));
   await world.untilGone();
   expect(world.ask(['GET', 'kept']).join()).toContain('value');
 });
@@ -80,19 +80,19 @@ test('finding shards_lost: the nodes are restarted, and no suggested command wou
   expect(next).toMatch(
     /^restart node [\d, ]+, which loses no data\. Only if they are permanently lost, check what a recovery would lose$/,
   );
-  const away = (await world.examine())?.filter(({ kind }) => kind === 'node_away');
+  const away = (await world.examine())?.filter(({ kind }) => kind === 'node_down');
   expect(away?.map(({ commands }) => commands)).toEqual([[], []]);
   for (const machine of gone) world.cluster.start(machine);
   await world.untilGone();
 });
 
-test('finding shards_damaged: most replicas lost writes to disk failures, and the shard is recovered from the best replica', async () => {
+test('finding shards_suspect: most replicas lost writes to disk failures, and the shard is recovered from the best replica', async () => {
   const world = await DoctorWorld.settled(1, 5);
   world.ask(['SET', 'kept', 'value']);
   world.run(1000);
   for (const machine of world.three) makeSuspect(world, machine, 1);
   for (const machine of world.three) world.cluster.start(machine);
-  const { commands } = await world.find('shards_damaged');
+  const { commands } = await world.find('shards_suspect');
   for (const command of commands) {
     expect((await world.type(command)).code).toBe(0);
     expect((await world.type(`${command.replace(' --dry-run', '')} --yes`)).code).toBe(0);
@@ -117,21 +117,21 @@ test('finding shards_leaderless: one node has a stalled disk, and the shard elec
   await world.untilGone('shards_leaderless');
 });
 
-test('finding shards_short: the shards get new replicas, or the node is restarted if no other node can take them', async () => {
+test('finding shards_under_replicated: the shards get new replicas, or the node is restarted if no other node can take them', async () => {
   const three = await DoctorWorld.settled(2, 7);
   const [, , third] = three.three;
   three.cluster.crash(third, 'kill');
-  expect((await three.find('shards_short')).next).toMatch(/^restart the node that is down/);
+  expect((await three.find('shards_under_replicated')).next).toMatch(/^restart the node that is down/);
   three.cluster.start(third);
   await three.untilGone();
 
   const four = await DoctorWorld.settled(2, 8, { nodes: 4 });
   four.set('repair.afterMs', '5000');
   loseOne(four, 1);
-  const finding = await four.find('shards_short');
+  const finding = await four.find('shards_under_replicated');
   expect(finding.next).toContain('`repair.afterMs`');
   await four.follow(finding);
-  await four.untilGone('shards_short');
+  await four.untilGone('shards_under_replicated');
 });
 
 function loseOne(world: DoctorWorld, shard: number): void {
@@ -149,21 +149,21 @@ test('finding plan_paused: the plan is resumed and finishes', async () => {
   await world.untilGone('plan_paused');
 });
 
-test('finding coordinators_two: the meta group was recovered on two nodes, and one steps down once they reconnect', async () => {
+test('finding two_coordinators: the meta group was recovered on two nodes, and one steps down once they reconnect', async () => {
   const world = await DoctorWorld.settled(2, 10);
   const [one, two, three] = world.three;
   for (const machine of world.three) world.cluster.crash(machine, 'power');
   for (const machine of [one, two]) expect(recoverMetaOf(world, machine)).toMatchObject({ isAlone: false });
   world.network.cut(one.nodeId, two.nodeId);
   for (const machine of [one, two]) world.cluster.start(machine);
-  const finding = await world.find('coordinators_two');
+  const finding = await world.find('two_coordinators');
   expect(finding).toMatchObject({
-    severity: 'wrong',
+    severity: 'problem',
     next: expect.stringMatching(/^restore connectivity between them/) as string,
   });
   world.network.heal();
   world.cluster.start(three);
-  await world.untilGone('coordinators_two', 'coordinators_differ', 'meta_group_lost');
+  await world.untilGone('two_coordinators', 'coordinators_differ', 'meta_group_lost');
 });
 
 test('finding coordinators_differ: a partitioned node learns of the new coordinator once it reconnects', async () => {

@@ -37,7 +37,7 @@ test('finding shard_too_large: an alert comes long before the limit, although au
   world.run(310_000);
   expect((await world.quorate('events --kind alert')).out).toContain('QuorateShardTooLarge');
   const finding = await world.find('shard_too_large');
-  expect(finding.severity).toBe('wrong');
+  expect(finding.severity).toBe('problem');
   await world.follow(finding);
   await world.untilGone('shard_too_large');
 });

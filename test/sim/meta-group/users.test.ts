@@ -102,7 +102,7 @@ test('roles authorize control calls, responses contain no hashes, and a node tha
   expect(allowedTo('config', { action: 'reset', name: 'audit.data', value: '' })).toEqual(['admin']);
   expect(world.cluster.auditFiles.lines.admin.at(-1)).toMatchObject({
     user: 'admin',
-    act: 'config|reset',
+    action: 'config|reset',
     details: ['name=audit.data'],
   });
   const listed = world.send(first, 'monitor', 'config', { action: 'list', name: '', value: '' });

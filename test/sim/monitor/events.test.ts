@@ -48,7 +48,7 @@ test('node starts and exits, settings, moves, checkpoints, full disks and alerts
   world.run(15_000);
   world.cluster.start(leader);
   world.run(10_000);
-  expect((await textsOf(world, 'node_stopping', 'node_down', 'node_started', 'node_back')).sort()).toEqual([
+  expect((await textsOf(world, 'node_stopping', 'node_down', 'node_started', 'node_up')).sort()).toEqual([
     `node ${leader.nodeId} is responding again`,
     `node ${leader.nodeId} is shutting down`,
     `node ${leader.nodeId} isn't responding`,
@@ -75,17 +75,17 @@ test('node starts and exits, settings, moves, checkpoints, full disks and alerts
   secondsLeft = 1e9;
   world.cluster.add();
   world.run(30_000);
-  expect(await textsOf(world, 'alert', 'alert_over')).toEqual([
+  expect(await textsOf(world, 'alert', 'alert_resolved')).toEqual([
     'QuorateCertificateExpiring on node 3: a certificate expires within two weeks',
     'QuorateCertificateExpiring on node 3 is resolved',
   ]);
-  expect((await textsOf(world, 'node_joined', 'plan_begun', 'move', 'plan_state')).join('\n')).toMatch(
+  expect((await textsOf(world, 'node_joined', 'plan_started', 'move', 'plan_state')).join('\n')).toMatch(
     /^node 4 joined.*plan \d \(rebalance\) started.*shard \d moved from node \d to node 4.*\(rebalance\) is done/s,
   );
   // The new node has no replica of the meta group.
   const { events } = await eventsAt(world, world.machineOf(4));
   expect(events.map(({ id }) => id)).toEqual(events.map((_, at) => at + 1));
-  expect(events[0]?.kind).toBe('cluster_founded');
+  expect(events[0]?.kind).toBe('cluster_created');
 });
 
 test('events survive a power loss, and can be read while the meta group has no majority', async () => {

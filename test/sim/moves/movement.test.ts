@@ -140,8 +140,8 @@ test('a running node is declared down when most nodes cannot reach it, but not w
   world.run(15_000);
   const coordinator = world.leaderOf(0).nodeId;
   const [missed = 0, , ...others] = [1, 2, 3, 4, 5].filter((node) => node !== coordinator);
-  const unheardBy = (): readonly number[] | undefined =>
-    world.look()?.nodes.find(({ id }) => id === missed)?.unheardBy;
+  const unreachableFrom = (): readonly number[] | undefined =>
+    world.look()?.nodes.find(({ id }) => id === missed)?.unreachableFrom;
 
   const repaired = (): number[] =>
     (world.look()?.plans ?? []).filter(({ kind }) => kind === 'repair').map(({ node }) => node);
@@ -149,18 +149,18 @@ test('a running node is declared down when most nodes cannot reach it, but not w
   world.network.cut(coordinator, missed);
   world.run(30_000);
   expect(world.leaderOf(0).nodeId).toBe(coordinator);
-  expect(unheardBy()).toEqual([coordinator]);
+  expect(unreachableFrom()).toEqual([coordinator]);
   expect(repaired()).toEqual([]);
 
   // The other nodes' reports reach the coordinator by gossip, and one node can still reach the partitioned node.
   for (const node of others) world.network.cut(node, missed);
   world.settle(({ nodes }) => nodes.find(({ id }) => id === missed)?.replicas === 0);
   expect(repaired()).toContain(missed);
-  expect(unheardBy()).toEqual([coordinator, ...others].sort());
+  expect(unreachableFrom()).toEqual([coordinator, ...others].sort());
 
   world.network.heal();
   world.run(15_000);
-  expect(unheardBy()).toEqual([]);
+  expect(unreachableFrom()).toEqual([]);
 });
 
 test('a leader that only one other node can reach steps down, and the rest of the cluster accepts writes again', () => {

@@ -399,7 +399,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
     rule: 'a replica that was removed has no say',
     arena: MEMBERS,
     file: 'src/raft/dispatch.ts',
-    find: "  if (!wasMember || !isBehind) return 'stranger';\n  if (message.type !== 'removed') notifyRemoved(state, message);\n  return 'removed_replica';\n",
+    find: "  if (!wasMember || !isBehind) return 'unknown_sender';\n  if (message.type !== 'removed') notifyRemoved(state, message);\n  return 'removed_replica';\n",
     replace:
       "  if (wasMember && isBehind && message.type !== 'removed') notifyRemoved(state, message);\n  return null;\n",
   },

@@ -104,7 +104,7 @@ test('on the client port, an unknown server learns the peer address and can chan
     self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
     waiting: [],
   });
-  expect(call('found', { step: 'claim', founder: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
+  expect(call('bootstrap', { step: 'claim', initiator: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
     'REFUSED',
   );
   cluster.init(() => undefined);
@@ -119,13 +119,13 @@ test('on the client port, an unknown server learns the peer address and can chan
 
 test('a bootstrap node that crashes before notifying the other nodes sends them the initial state after its restart', () => {
   const { world, cluster, settle } = begin(1, true);
-  const [founder] = world.three;
+  const [initiator] = world.three;
   cluster.init(() => undefined);
-  world.stepUntil('the founder is a member', 30_000, () => cluster.status(founder)?.nodeId === 1);
-  cluster.crash(founder, 'kill');
+  world.stepUntil('the initiator is a member', 30_000, () => cluster.status(initiator)?.nodeId === 1);
+  cluster.crash(initiator, 'kill');
   world.run(1_000);
   expect(world.three.map((machine) => cluster.status(machine)?.nodeId)).toEqual([undefined, 0, 0]);
-  cluster.start(founder);
+  cluster.start(initiator);
   settle();
 });
 

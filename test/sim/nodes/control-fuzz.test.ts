@@ -66,9 +66,9 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     slotUsage: [{ group: 1 }],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],
-    found: (['claim', 'genesis', 'release'] as const).map((step) => ({
+    bootstrap: (['claim', 'genesis', 'release'] as const).map((step) => ({
       step,
-      founder: from,
+      initiator: from,
       nodeId: 2,
       state,
     })),
@@ -90,7 +90,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     nodeLoad: [{ samples: 3, withMetricsPage: false }],
     mark: [{ group: 1 }],
     audit: [{ group: 1, replica: 1, index: 5, waitMs: 100, mode: 'full' }],
-    fence: [{ group: 1, replica: 1, term: 77, configurationVersion: 77, isRotten: true }],
+    fence: [{ group: 1, replica: 1, term: 77, configurationVersion: 77, isCorrupt: true }],
     checkpoint: [{ group: 1, timeoutMs: 1_000 }],
     writeCheckpoint: [{ group: 1, replica: 1, waitMs: 100 }],
     backupBegin: [{}],

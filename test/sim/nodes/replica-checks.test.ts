@@ -143,7 +143,7 @@ test('a fence order is rejected unless it has the current term and configuration
   const world = filled(7);
   const [follower] = followersOf(world);
   const { replica, term, configuration } = must(replicaOn(world, follower), 'replica');
-  const order = { group: SHARD, replica, term, configurationVersion: configuration.version, isRotten: true };
+  const order = { group: SHARD, replica, term, configurationVersion: configuration.version, isCorrupt: true };
   const { client } = world.network.control(world.loop.owner());
   const answers: unknown[] = [];
   for (const other of [{ term: term - 1 }, { configurationVersion: 0 }, { replica: replica + 3 }, {}]) {

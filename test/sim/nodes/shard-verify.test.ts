@@ -196,7 +196,7 @@ test('a replica with corrupt memory is reported, and a restart repairs it', () =
   world.fill();
   flipValueBit(world.kv(1), 'key-17');
   const answer = world.verify(world.machine(0));
-  expect(verdicts(world, answer)).toEqual(['equal', 'rotten', 'equal']);
+  expect(verdicts(world, answer)).toEqual(['equal', 'corrupt', 'equal']);
   // The incrementally maintained hash doesn't reveal the corruption, so the hashes are equal.
   expect(new Set(answer.replicas.map(({ hash }) => hash)).size).toBe(1);
   world.cluster.crash(world.machine(1), 'kill');

@@ -138,7 +138,7 @@ test('E88 E106 a clock jump of seconds or years expires no key early, because le
   // Seed 106 fails if offsets are stored relative to the wall clock that jumps.
   const sums = play([106, 1106, 2106], ['clock_jump', 'clock', 'clock_drift', 'transfer']);
   // The jumps also lasted long enough for leaders to step down.
-  expect(sums.marks.get('clock_off') ?? 0).toBeGreaterThan(0);
+  expect(sums.marks.get('clock_skew') ?? 0).toBeGreaterThan(0);
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 

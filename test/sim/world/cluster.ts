@@ -148,7 +148,7 @@ export interface Machine {
 /** Storage errors that a restart can't fix. */
 const BEYOND_REPAIR: ReadonlySet<string> = new Set([
   'LOG_MISSING',
-  'DAMAGED_NODE_RECORD',
+  'CORRUPT_NODE_RECORD',
   'UNKNOWN_FORMAT',
   // The disk lost the number of the last start, with no other visible loss.
   'OLD_DATA_DIRECTORY',
@@ -380,7 +380,7 @@ export class SimCluster {
     };
     const address = must(this.machines[0], 'first machine').settings.grpc;
     this.control.call(address, 'init', request, 10_000, (failure) => {
-      if (failure !== null && failure.code !== 'ALREADY_INITIALISED')
+      if (failure !== null && failure.code !== 'ALREADY_INITIALIZED')
         this.loop.schedule(WORLD, 100, () => this.init(done));
       // With a budget of only a few items, writes would soon be rejected without eviction.
       else if (this.options.memory) this.set('eviction.policy', 'lfu', done);

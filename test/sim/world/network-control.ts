@@ -14,7 +14,7 @@ import type {
   RpcHandlers,
   RpcServer,
 } from '../../../src/ports/index.js';
-import { refuseUninitialised } from '../../../src/api/index.js';
+import { rejectUninitialized } from '../../../src/api/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { listenForCache } from './network-cache.js';
 import type { SimStreamWorld } from './network-streams.js';
@@ -75,7 +75,7 @@ export class SimControl implements RpcServer, ControlClient {
   /** Serves calls from other nodes, at the same address as the peer links. */
   readonly nodeCalls: NodeCallServer = {
     listen: (address, control, done) => {
-      const handlers = withoutLogins(control, refuseUninitialised(), false);
+      const handlers = withoutLogins(control, rejectUninitialized(), false);
       const bound = this.wire.bind(besideLinks(address), new ControlListener(this.owner, handlers));
       const close = (closed: () => void): void => {
         if (bound !== null) this.wire.release(bound);

@@ -23,7 +23,7 @@ export class DoctorWorld extends PlainWorld {
   /** Addresses that can't be reached from the administrator's machine. */
   readonly hidden = new Set<string>();
   /** Findings that are expected in every simulated cluster, because it has neither users nor TLS. */
-  readonly accepted = new Set<FindingKind>(['users_none', 'tls_off']);
+  readonly accepted = new Set<FindingKind>(['no_users', 'tls_off']);
   /** Implements the changes that `quorate recover-meta` makes to a data directory. */
   recoverMeta: CliDeps['recoverMeta'] = () => Promise.reject(new Error('no test of this asks for it'));
   /** Overrides for the CLI's dependencies. */

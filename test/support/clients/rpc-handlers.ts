@@ -1,6 +1,6 @@
 /** Helpers for gRPC listeners in tests: production or custom limits, and handlers that serve only one kind of call. */
 import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/grpc/listeners.js';
-import { refuseUninitialised } from '../../../src/api/index.js';
+import { rejectUninitialized } from '../../../src/api/index.js';
 import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';
 import type { CacheHandler, ControlHandler, RpcHandlers, RpcServer } from '../../../src/ports/index.js';
 import { withoutLogins } from '../access.js';
@@ -23,7 +23,7 @@ export function grpcServer(
 
 /** Handlers that serve only control calls, like a node that hasn't joined a cluster yet. */
 export function onlyControl(control: ControlHandler): RpcHandlers {
-  return withoutLogins(control, refuseUninitialised(), false);
+  return withoutLogins(control, rejectUninitialized(), false);
 }
 
 /** Handlers that serve the cache and report ready. */

@@ -161,12 +161,13 @@ export class TestServer {
       const hello = request as ControlMethods['hello']['request'];
       if (this.member === null) reply(null, this.waiting.onHello(hello));
       else reply(null, { self: this.self, clusterId: this.member.clusterId, waiting: [] });
-    } else if (method === 'found') {
-      const found = request as ControlMethods['found']['request'];
-      if (this.member === null) this.waiting.onFound(found, reply);
+    } else if (method === 'bootstrap') {
+      const bootstrap = request as ControlMethods['bootstrap']['request'];
+      if (this.member === null) this.waiting.onBootstrap(bootstrap, reply);
       else {
         const { clusterId } = this.member;
-        const accepted = found.step === 'genesis' && decodeMetaState(found.state).clusterId === clusterId;
+        const accepted =
+          bootstrap.step === 'genesis' && decodeMetaState(bootstrap.state).clusterId === clusterId;
         reply(null, { accepted, reason: accepted ? '' : `it belongs to cluster ${clusterId} already` });
       }
     } else if (method === 'join') {
@@ -180,7 +181,7 @@ export class TestServer {
     reply: (failure: ControlFailure | null, response: unknown) => void,
   ): void {
     if (this.member === null) {
-      reply({ code: 'NOT_INITIALISED', message: 'no member' }, null);
+      reply({ code: 'NOT_INITIALIZED', message: 'no member' }, null);
       return;
     }
     const { clusterId } = this.member;

@@ -12,7 +12,7 @@ import { silentLogger } from '../../support/silent-logger.js';
 const EVENT = {
   user: 'ann',
   client: { protocol: 'resp', address: 'a:1' },
-  act: 'get',
+  action: 'get',
   details: ['a"b'],
 } as const;
 
@@ -59,10 +59,10 @@ it('lines that could not be written, or came too fast, are counted in the file',
   await record(1);
   expect(lines()).toMatchObject([
     { time: '1970-01-01T00:00:00.000Z', details: EVENT.details },
-    { act: 'lost', count: 3 },
+    { action: 'lost', count: 3 },
   ]);
   await record(5000);
   const lost = 5000 - (lines().length - 3);
-  expect(lines().at(-1)).toMatchObject({ act: 'lost', count: lost });
+  expect(lines().at(-1)).toMatchObject({ action: 'lost', count: lost });
   expect(metrics.sum('audit_lost_total')).toBe(3 + lost);
 });

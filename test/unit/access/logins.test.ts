@@ -244,5 +244,5 @@ it('scans and watches are audited if their prefix overlaps that of a rule, and s
   expect(guard.sampleKey(request, commandNamed('get'), encodeUtf8('pay'))).toBeNull();
   control('backupCheckpoint', { clusterId: 'c', shard: 1 }, () => undefined);
   control('backupRead', { handle: 1, offset: 0, release: false }, () => undefined);
-  expect(proxy.auditFiles.lines.data.map(({ act }) => act)).toEqual(['backupCheckpoint', 'backupRead']);
+  expect(proxy.auditFiles.lines.data.map(({ action }) => action)).toEqual(['backupCheckpoint', 'backupRead']);
 });

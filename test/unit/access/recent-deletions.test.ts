@@ -56,5 +56,5 @@ it('a gRPC delete counts, unless it is rejected', () => {
 });
 
 it('listing them needs its own permission', () => {
-  expect(rightFor('traceKey', { key: utf8('a'), shard: 1 })?.act).toBe(ACTS.traceKey);
+  expect(rightFor('traceKey', { key: utf8('a'), shard: 1 })?.action).toBe(ACTS.traceKey);
 });

@@ -319,17 +319,19 @@ it('the audit trail records actions, rejections and selected commands with their
   for (const command of commands.split(',')) server.say(client, command);
   const { admin, data, access: refused } = server.auditFiles.lines;
   const access = [...data, ...refused];
-  expect(admin.map(({ act }) => act)).toEqual(['config|set', 'monitor', 'acl|setuser']);
+  expect(admin.map(({ action }) => action)).toEqual(['config|set', 'monitor', 'acl|setuser']);
   expect(access[0]).toEqual({
     correlationId: expect.stringMatching(/^[0-9a-f]{32}$/) as unknown,
     user: 'app',
     from: '127.0.0.1:50000',
     protocol: 'resp',
-    act: 'set',
+    action: 'set',
     details: ['a'],
     result: 'ok',
   });
-  expect(access.slice(1).map(({ act, details, result }) => [act, details, result].flat().join(' '))).toEqual([
+  expect(
+    access.slice(1).map(({ action, details, result }) => [action, details, result].flat().join(' ')),
+  ).toEqual([
     'incr a ERR',
     'get b ok',
     'get b ok',
@@ -354,7 +356,7 @@ it('neither padding nor a flood of rejections hides anything from the audit trai
   expect(admin.map(({ details }) => (details as string[]).at(-1))).toEqual(['role=monitor', '(redacted)']);
   server.ask(client, multibulk('GET', 'a').repeat(1000));
   server.access.poll(server.time.mono + 10_000);
-  expect(access.slice(20)).toEqual([{ from: '127.0.0.1', act: 'more', count: 980 }]);
+  expect(access.slice(20)).toEqual([{ from: '127.0.0.1', action: 'more', count: 980 }]);
 });
 
 it.each<[string, boolean]>([

@@ -64,7 +64,7 @@ describe('addresses', () => {
 
   it('E156 are reported once if no node answers there', () => {
     expect(found(at2({}))).toEqual([`notice: node 2: ${problem}`]);
-    expect(found(at2({ ready: false, missing: [problem] }))).toEqual([`wrong: node 2: ${problem}`]);
+    expect(found(at2({ ready: false, missing: [problem] }))).toEqual([`problem: node 2: ${problem}`]);
   });
 });
 
@@ -77,24 +77,24 @@ describe('the cluster', () => {
     const cluster = makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] });
     const facts = makeFacts('', { cluster });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
-      'wrong: node 3 (n3:1) is not responding; it has 2 replicas | quorate node remove 3',
-      'wrong: shards 1-2: fewer than 3 replicas alive | quorate plan list',
+      'problem: node 3 (n3:1) is not responding; it has 2 replicas | quorate node remove 3',
+      'problem: shards 1-2: fewer than 3 replicas alive | quorate plan list',
     ]);
   });
 
   it('distinguishes a running node with a broken connection from a dead one', () => {
-    const deaf = makeNode(2, { unheardBy: [1, 3] });
+    const deaf = makeNode(2, { unreachableFrom: [1, 3] });
     const facts = makeFacts('', { cluster: makeCluster({ nodes: [makeNode(1), deaf, makeNode(3)] }) });
-    expect(found(facts)).toEqual(["wrong: node 2 is running, but node 1, 3 can't reach it"]);
+    expect(found(facts)).toEqual(["problem: node 2 is running, but node 1, 3 can't reach it"]);
     const missed = makeNode(2, { isAlive: false });
     const cluster = makeCluster({ nodes: [makeNode(1), missed, makeNode(3)], coordinator: 3 });
     expect(found(makeFacts('', { cluster }))).toContain(
-      "wrong: node 2 is running, but node 3 can't reach it",
+      "problem: node 2 is running, but node 3 can't reach it",
     );
   });
 
   it('reports a node that keeps going down', () => {
-    const nodes = [makeNode(1), makeNode(2), makeNode(3, { isUnsteady: true })];
+    const nodes = [makeNode(1), makeNode(2), makeNode(3, { isFlapping: true })];
     expect(found(makeFacts('', { cluster: makeCluster({ nodes }) }))).toEqual([
       "notice: node 3 has been down so often that rebalancing won't move replicas to it for an hour | quorate rebalance",
     ]);
@@ -108,19 +108,19 @@ describe('the cluster', () => {
       .concat([4, 5].map((id) => makeNode(id, { isAlive: false })));
     const cluster = makeCluster({ shards: [meta, { ...first, replicas }, second] as never, nodes });
     expect(found(makeFacts('', { cluster }))).toContain(
-      'wrong: shard 1: too few replicas are alive for a quorum | quorate shard recover 1 --from 3 --dry-run',
+      'problem: shard 1: too few replicas are alive for a quorum | quorate shard recover 1 --from 3 --dry-run',
     );
   });
 
   it('without a coordinator, distinguishes an election from a lost majority', () => {
     const facts = makeFacts('', { cluster: null });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
-      'wrong: the cluster has no coordinator at the moment | quorate doctor',
+      'problem: the cluster has no coordinator at the moment | quorate doctor',
     ]);
     const lost = makeCluster({ nodes: [1, 2, 3].map((id) => makeNode(id, { isAlive: id === 1 })) });
     for (const cluster of [null, lost])
       expect(found({ ...facts, cluster, nodes: silent(facts, 2, 3) })).toEqual([
-        'wrong: most replicas of the meta group are down: no response from node 2, 3 | quorate recover-meta --data DIR',
+        'problem: most replicas of the meta group are down: no response from node 2, 3 | quorate recover-meta --data DIR',
       ]);
   });
 
@@ -136,7 +136,7 @@ describe('the cluster', () => {
     expect(said(1, 1, 0)).toEqual([]);
     expect(said(1, 2, 2)).toEqual([
       expect.stringMatching(
-        /^wrong: node 1 and node 2 are both acting as coordinator.*node 2 according to node 2, 3/,
+        /^problem: node 1 and node 2 are both acting as coordinator.*node 2 according to node 2, 3/,
       ),
     ]);
     expect(said(1, 1, 2)).toEqual([
@@ -155,8 +155,8 @@ describe('the cluster', () => {
       ['rebalance', 'manual'],
     ]);
     expect(found(makeFacts('', { cluster, settings }))).toEqual([
-      'wrong: node 4 is waiting to be admitted | quorate node add 4',
-      'wrong: plan 7 (drain) is paused and waiting for an administrator | quorate plan resume 7',
+      'problem: node 4 is waiting to be admitted | quorate node add 4',
+      'problem: plan 7 (drain) is paused and waiting for an administrator | quorate plan resume 7',
       'notice: node 3 is drained | quorate node undrain 3 | quorate node remove 3',
       'notice: the cluster is at version 3, but some nodes support version 4 | quorate upgrade status',
       'notice: each shard should have 3 replicas, but the cluster has only 2 nodes',
@@ -186,7 +186,7 @@ describe('node settings that must match for leases', () => {
   });
 
   it('endanger reads when they differ and any node uses leases', () => {
-    const danger = "wrong: lease reads may be stale because the nodes' settings differ:";
+    const danger = "problem: lease reads may be stale because the nodes' settings differ:";
     expect(said({ reads: 'lease' }, {}, { reads: 'lease' })).toEqual([
       `${danger} \`reads\` is lease on node 1, 3 and quorum on node 2`,
     ]);
@@ -207,24 +207,24 @@ describe('a node', () => {
   it.each([
     [
       'quorate_disk_free_bytes -950',
-      'wrong: node 2 is rejecting writes: only 50 B of disk space is free, and it reserves 100 B',
+      'problem: node 2 is rejecting writes: only 50 B of disk space is free, and it reserves 100 B',
     ],
     [
       'quorate_disk_free_bytes -850',
-      'wrong: node 2: only 150 B of disk space is free; it rejects writes below 100 B',
+      'problem: node 2: only 150 B of disk space is free; it rejects writes below 100 B',
     ],
     [
       'quorate_log_corrupt_records_total 1',
-      'wrong: node 2: its disk returned corrupt data | quorate node drain 2',
+      'problem: node 2: its disk returned corrupt data | quorate node drain 2',
     ],
-    ['quorate_log_write_stalled 1', 'wrong: node 2: its disk is not responding | quorate node drain 2'],
+    ['quorate_log_write_stalled 1', 'problem: node 2: its disk is not responding | quorate node drain 2'],
     [
       'quorate_suspect_replicas 2',
-      'wrong: node 2: 2 replicas may have lost acknowledged writes | quorate shard list',
+      'problem: node 2: 2 replicas may have lost acknowledged writes | quorate shard list',
     ],
     [
       'quorate_replication_lag_seconds{shard="1",replica="3"} 31',
-      'wrong: node 2 leads shards with a replica that is more than 30 s behind | quorate node show 2',
+      'problem: node 2 leads shards with a replica that is more than 30 s behind | quorate node show 2',
     ],
     [
       'quorate_log_sync_disabled 1',
@@ -298,10 +298,10 @@ describe('a node', () => {
       nodes: facts.nodes.map((node) => (node.id === 2 ? { ...node, status } : node)),
     });
     expect(found(withStatus(makeStatus(2, { clusterId: 'c2' })))).toEqual([
-      'wrong: node 2 should be at n2:1, but the node there belongs to cluster c2 | quorate node remove 2',
+      'problem: node 2 should be at n2:1, but the node there belongs to cluster c2 | quorate node remove 2',
     ]);
     expect(found(withStatus(makeStatus(2, { ready: false, missing: ['no leader for shard 1'] })))).toEqual([
-      'wrong: node 2 is not ready: no leader for shard 1 | quorate node show 2',
+      'problem: node 2 is not ready: no leader for shard 1 | quorate node show 2',
     ]);
     expect(found(withStatus(null))).toEqual([
       'notice: node 2 (n2:1) is not reachable from this machine | quorate node show --endpoint n2:1',
@@ -338,8 +338,8 @@ describe('the command', () => {
     const { code, out } = await run(false, '--json');
     expect(code).toBe(1);
     expect(JSON.parse(out)).toMatchObject({
-      well: false,
-      findings: [{ severity: 'wrong', commands: ['quorate node remove 3 --endpoint n1:1'] }, {}],
+      healthy: false,
+      findings: [{ severity: 'problem', commands: ['quorate node remove 3 --endpoint n1:1'] }, {}],
     });
   });
 });

@@ -161,11 +161,11 @@ describe('init', () => {
 
   it('reports a rejection with its exit code and the next step', async () => {
     const ran = await run(['init'], {
-      failure: { code: 'ALREADY_INITIALISED', message: 'h:1 is part of cluster c1' },
+      failure: { code: 'ALREADY_INITIALIZED', message: 'h:1 is part of cluster c1' },
     });
     expect(ran).toMatchObject({
       code: 3,
-      err: 'quorate: h:1 is part of cluster c1 (ALREADY_INITIALISED)\n  next: `quorate status` shows the cluster\n',
+      err: 'quorate: h:1 is part of cluster c1 (ALREADY_INITIALIZED)\n  next: `quorate status` shows the cluster\n',
       out: '',
     });
   });

@@ -24,7 +24,7 @@ describe('--watch', () => {
     );
     const lines = out.trimEnd().split('\n');
     expect([code, lines.length]).toEqual([0, 3]);
-    expect(JSON.parse(lines[2] ?? '')).toMatchObject({ clusterId: 'c1', troubles: [] });
+    expect(JSON.parse(lines[2] ?? '')).toMatchObject({ clusterId: 'c1', problems: [] });
   });
 
   it('redraws the screen on a terminal, and keeps the last output while there is no response', async () => {

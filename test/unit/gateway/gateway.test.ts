@@ -68,7 +68,7 @@ test('a pending command in one shard does not delay other shards, since order is
   ]);
 });
 
-test('without a map, a command is rejected asynchronously with NOT_INITIALISED', () => {
+test('without a map, a command is rejected asynchronously with NOT_INITIALIZED', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   node.map = EMPTY_SHARD_MAP;
@@ -76,7 +76,7 @@ test('without a map, a command is rejected asynchronously with NOT_INITIALISED',
   node.submit(sink, 1, setCommand('a', '1'));
   expect(sink.lines).toEqual([]);
   w.run(5);
-  expect(sink.lines).toEqual(['1: NOT_INITIALISED']);
+  expect(sink.lines).toEqual(['1: NOT_INITIALIZED']);
   expect(node.gateway.shardOf(0)).toBe(-1);
   expect(node.gateway.shards()).toEqual([]);
 });

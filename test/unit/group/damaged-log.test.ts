@@ -50,7 +50,7 @@ test('E64 a log read error stops the node, because the disk’s contents are unk
 });
 
 test('E62 a corrupt record found at runtime stops its replica, but not the node', () => {
-  const { replica, host } = brokenReplica(new StorageError('DAMAGED_ENTRY', 'entry 1 of group 1'));
+  const { replica, host } = brokenReplica(new StorageError('CORRUPT_ENTRY', 'entry 1 of group 1'));
   run(replica, host);
   expect(replica.suspect).toContain('entry 1 of group 1');
   expect(replica.serves).toBe(false);

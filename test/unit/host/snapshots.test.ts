@@ -227,14 +227,14 @@ test('E58 a checkpoint that the receiver finds corrupt is replaced with a new on
   scene.fill(80, 60);
   const { leader, away } = scene;
   const { checkpoints } = leader.replica(1);
-  const rotten = new Set(checkpoints.pointers.map((pointer) => pointer.file));
+  const corrupt = new Set(checkpoints.pointers.map((pointer) => pointer.file));
   const { openStream } = leader.checkpoints;
   const sent: string[] = [];
   leader.checkpoints.openStream = (group, pointer, done) => {
     openStream.call(leader.checkpoints, group, pointer, (error, stream) => {
       sent.push(pointer.file);
-      if (!rotten.has(pointer.file) || stream === null) return done(error, stream);
-      rotten.delete(pointer.file);
+      if (!corrupt.has(pointer.file) || stream === null) return done(error, stream);
+      corrupt.delete(pointer.file);
       done(null, { ...stream, crc: (stream.crc ^ 1) >>> 0 });
     });
   };

@@ -54,7 +54,7 @@ it('a flood of one kind of event does not evict other kinds', () => {
 
 it('a batch counts once, even after a snapshot, and creates no new map', () => {
   const machine = machineOf(batch(1, 1), batch(1, 1), batch(2, 1), batch(1, 2), batch(1, 1, 99));
-  expect(machine.events.all.map(({ kind }) => kind)).toEqual(['cluster_founded', 'alert', 'alert']);
+  expect(machine.events.all.map(({ kind }) => kind)).toEqual(['cluster_created', 'alert', 'alert']);
   expect(machine.state).toEqual(machineOf().state);
   expect(machine.stateHash()).not.toBe(machineOf().stateHash());
 

@@ -105,7 +105,7 @@ test('E118 a repeated init on the same server is rejected while the first is in 
   const { all, world } = servers(3);
   const first = at(all, 1).init();
   const second = at(all, 1).init();
-  expect(second).toEqual([expect.stringMatching(/^ALREADY_INITIALISED/)]);
+  expect(second).toEqual([expect.stringMatching(/^ALREADY_INITIALIZED/)]);
   world.until(() => first.length > 0, 'the first is answered');
   expect(clusters(all)).toHaveLength(1);
 });
@@ -117,7 +117,7 @@ test('E118 two concurrent inits create one cluster, and the lower instance id wi
   world.until(() => lower.length > 0 && higher.length > 0, 'both are answered');
   expect(clusters(all)).toHaveLength(1);
   expect(lower[0]).toMatchObject({ replicas: 2 });
-  expect(higher[0]).toMatch(/^ALREADY_INITIALISED/);
+  expect(higher[0]).toMatch(/^ALREADY_INITIALIZED/);
 });
 
 test('E118 an init that arrives while the server is becoming a member is rejected', () => {
@@ -126,14 +126,14 @@ test('E118 an init that arrives while the server is becoming a member is rejecte
   const first = at(all, 1).init();
   world.until(() => at(all, 2).becoming !== null, 'server 2 is told of its cluster');
   expect(at(all, 2).member).toBeNull();
-  expect(at(all, 2).init()).toEqual([expect.stringMatching(/^ALREADY_INITIALISED/)]);
+  expect(at(all, 2).init()).toEqual([expect.stringMatching(/^ALREADY_INITIALIZED/)]);
   world.until(() => first.length > 0, 'the first is answered');
 });
 
 test('a server that joined by itself answers the bootstrap node’s genesis once it is a member', () => {
   const { net, all, world } = servers(3);
   at(all, 2).becomeMs = 3000; // longer than a call takes
-  net.lose = (_, to, method) => (method === 'found' && to === at(all, 2).address ? lost() : null);
+  net.lose = (_, to, method) => (method === 'bootstrap' && to === at(all, 2).address ? lost() : null);
   let genesisCalls = 0;
   // The first reply is lost. The second call arrives while the server is becoming a member.
   const lost = (): 'reply' | null => (at(all, 1).becoming !== null && genesisCalls++ === 0 ? 'reply' : null);
@@ -173,9 +173,9 @@ test('a claimed server rejects another bootstrap node until the claim is release
   const { all } = servers(1);
   const { waiting } = at(all, 1);
   const answers: string[] = [];
-  const found = (step: 'claim' | 'release', founder: number): void => {
-    const request = { step, founder: makeInstance(founder), nodeId: 0, state: new Uint8Array(0) };
-    waiting.onFound(request, (_, response) => answers.push(response?.accepted === true ? 'yes' : 'no'));
+  const found = (step: 'claim' | 'release', initiator: number): void => {
+    const request = { step, initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) };
+    waiting.onBootstrap(request, (_, response) => answers.push(response?.accepted === true ? 'yes' : 'no'));
   };
   found('claim', 5);
   found('claim', 6);
@@ -191,9 +191,9 @@ test('a claim whose bootstrap node died is forgotten after 15 s', () => {
   const { all, world } = servers(1);
   const { waiting } = at(all, 1);
   const answers: boolean[] = [];
-  const claim = (founder: number): void =>
-    waiting.onFound(
-      { step: 'claim', founder: makeInstance(founder), nodeId: 0, state: new Uint8Array(0) },
+  const claim = (initiator: number): void =>
+    waiting.onBootstrap(
+      { step: 'claim', initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) },
       (_, response) => answers.push(response?.accepted === true),
     );
   claim(5);
@@ -212,8 +212,8 @@ test('E118 a bootstrap node that has decided, and is about to be a member, accep
   world.until(() => server.becoming !== null, 'it decided');
   expect(server.member).toBeNull();
   const answers: boolean[] = [];
-  server.waiting.onFound(
-    { step: 'claim', founder: makeInstance(0, 'a-lower-instance'), nodeId: 0, state: new Uint8Array(0) },
+  server.waiting.onBootstrap(
+    { step: 'claim', initiator: makeInstance(0, 'a-lower-instance'), nodeId: 0, state: new Uint8Array(0) },
     (_, response) => answers.push(response?.accepted === true),
   );
   expect(answers).toEqual([false]);
@@ -224,9 +224,10 @@ test('a bootstrap node that has not decided yields to another bootstrap attempt'
   const server = at(all, 1);
   const outcome = server.init({ replicas: 3, waitMs: 5000 });
   const answers: boolean[] = [];
-  const claim = (founder: ReturnType<typeof makeInstance>): void =>
-    server.waiting.onFound({ step: 'claim', founder, nodeId: 0, state: new Uint8Array(0) }, (_, response) =>
-      answers.push(response?.accepted === true),
+  const claim = (initiator: ReturnType<typeof makeInstance>): void =>
+    server.waiting.onBootstrap(
+      { step: 'claim', initiator, nodeId: 0, state: new Uint8Array(0) },
+      (_, response) => answers.push(response?.accepted === true),
     );
   claim(makeInstance(9, 'z-higher'));
   expect(outcome).toEqual([]);
@@ -271,7 +272,7 @@ test('a server that missed the genesis finds the cluster, and joins under the id
   world.run(1000);
   const third = at(all, 3).address;
   net.lose = (_from, to, method) =>
-    method === 'found' && to === third && at(all, 1).becoming !== null ? 'request' : null;
+    method === 'bootstrap' && to === third && at(all, 1).becoming !== null ? 'request' : null;
   at(all, 1).init();
   world.until(() => at(all, 3).member !== null, 'the third became a member', 60_000);
   expect(at(all, 3).member?.nodeId).toBe(3);

@@ -107,7 +107,7 @@ test('E40 a removed sender is notified of its removal, unless it was never a mem
     [7, 4],
   ] as const) {
     const silent = make();
-    expect(silent.step(stranger(from, version))).toBe('stranger');
+    expect(silent.step(stranger(from, version))).toBe('unknown_sender');
     expect(silent.hasReady()).toBe(false);
   }
 
@@ -119,7 +119,7 @@ test('E40 a removed sender is notified of its removal, unless it was never a mem
 
 test('E24 a message for an earlier replica on this node is dropped', () => {
   const raft = makeFollower(IDS);
-  expect(raft.step(makeMessage('append', { to: 9, term: 5 }))).toBe('stranger');
+  expect(raft.step(makeMessage('append', { to: 9, term: 5 }))).toBe('unknown_sender');
   expect([raft.term, raft.hasReady()]).toEqual([0, false]);
 });
 

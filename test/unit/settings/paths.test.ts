@@ -24,7 +24,7 @@ it('stores every path of a flag as an absolute one', () => {
     'tls.ca',
     'joinTokenFile',
     'auth.adminPasswordFile',
-    'audit.folder',
+    'audit.directory',
     'tracing.headersFile',
   ];
   const { toStore } = read({

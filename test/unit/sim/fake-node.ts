@@ -3,7 +3,7 @@
  * simulator itself: the clients, faults, history and checkers must find nothing wrong with it, and must catch each lie
  * that it can be configured to tell.
  */
-import { refuseUninitialised } from '../../../src/api/index.js';
+import { rejectUninitialized } from '../../../src/api/index.js';
 import { Prng } from '../../../src/base/index.js';
 import type { Node, NodePorts, NodeStatus } from '../../../src/node/api.js';
 import type { ByteStream, CloseListener, ControlMethods } from '../../../src/ports/index.js';
@@ -105,9 +105,9 @@ class FakeNode implements Node {
           database.founded = true;
           database.shards = (request as ControlMethods['init']['request']).shards;
           this.tellRole();
-          reply({ code: 'ALREADY_INITIALISED', message: 'done' }, null);
+          reply({ code: 'ALREADY_INITIALIZED', message: 'done' }, null);
         },
-        refuseUninitialised(),
+        rejectUninitialized(),
         true,
       ),
       (_error, _bound, close) => this.closers.push(close),

@@ -332,7 +332,7 @@ describe('streams and calls', () => {
     let bound = '';
     world.network.control(world.loop.owner()).server.listen(
       'n1:0',
-      onlyControl((_method, _request, reply) => reply({ code: 'NOT_INITIALISED', message: '' }, null)),
+      onlyControl((_method, _request, reply) => reply({ code: 'NOT_INITIALIZED', message: '' }, null)),
       (_error, address) => (bound = address),
     );
     world.run(10);
@@ -342,7 +342,7 @@ describe('streams and calls', () => {
       client.call(bound, 'status', {}, 500, (f) => outcomes.push(f?.code ?? 'ok'));
     world.run(400);
     const early = outcomes.length;
-    expect(outcomes.every((code) => code === 'NOT_INITIALISED')).toBe(true);
+    expect(outcomes.every((code) => code === 'NOT_INITIALIZED')).toBe(true);
     world.run(1000);
     expect(outcomes.length).toBe(100);
     expect(outcomes.slice(early).every((code) => code === 'OUTCOME_UNKNOWN')).toBe(true);

@@ -263,7 +263,7 @@ export class LogModel {
   /** Opens and checks the log, and continues from its contents. Returns false if corruption prevents that. */
   recover(): boolean {
     const { error, value: log } = this.world.openOutcome();
-    if (log === null && this.isDamaged && /^(LOG_MISSING|DAMAGED_NODE_RECORD)$/.test(error?.code ?? ''))
+    if (log === null && this.isDamaged && /^(LOG_MISSING|CORRUPT_NODE_RECORD)$/.test(error?.code ?? ''))
       return false;
     if (log === null) throw new DiskViolation('the log opens', String(error));
     const possible = this.flushes.slice(this.hasLostPower ? this.synced : this.acknowledged);

@@ -72,7 +72,7 @@ function allCalls(): AdminCall[] {
 
 function routeOf(
   call: AdminCall,
-  { act, isChange }: { readonly act: Act; readonly isChange: boolean },
+  { action, isChange }: { readonly action: Act; readonly isChange: boolean },
 ): AdminRoute {
   const { method, action } = call;
   const words = action === undefined ? [method] : [method, action];
@@ -99,7 +99,7 @@ function routeOf(
     id: name.replaceAll(/[-/](.)/g, (_, letter: string) => letter.toUpperCase()),
     tag: 'Administration',
     summary: ADMIN_SUMMARIES[name] ?? `The control call ${words.join(', ')}`,
-    description: `Requires the permission +${act.name}. Omitted fields default to 0, false or empty.`,
+    description: `Requires the permission +${action.name}. Omitted fields default to 0, false or empty.`,
     ...(isGet ? { query: fields } : { body: fields }),
     responses: { 200: { description: "The cluster's response.", body: responseSchemaOf(call.response) } },
     run,

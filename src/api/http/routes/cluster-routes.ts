@@ -34,7 +34,7 @@ const whoamiRoute = (): Route => ({
       description: 'The login is valid.',
       body: object({
         user: text("The user's name."),
-        rights: list(
+        permissions: list(
           'The permissions and data commands that the user may use on at least some keys.',
           text('A permission.'),
         ),
@@ -44,10 +44,10 @@ const whoamiRoute = (): Route => ({
   },
   serve({ deps, session }) {
     const { name, permissions } = session.login.principal;
-    const acts = [...Object.values(ACTS), ...COMMANDS.filter(({ id }) => id !== 0)];
-    const rights = acts.filter((act) => permissions.allows(act));
+    const actions = [...Object.values(ACTS), ...COMMANDS.filter(({ id }) => id !== 0)];
+    const allowed = actions.filter((action) => permissions.allows(action));
     return Promise.resolve(
-      jsonResponse({ user: name, rights: rights.map((act) => act.name), node: deps.nodeId() }),
+      jsonResponse({ user: name, permissions: allowed.map((action) => action.name), node: deps.nodeId() }),
     );
   },
 });
@@ -181,9 +181,9 @@ export const FINDINGS_KEPT_MS = 2_000;
 
 const findingSchema = () =>
   object({
-    kind: text('A stable identifier, such as node_away.'),
-    severity: oneOf('`wrong` means that an administrator must act. `notice` is informational.', [
-      'wrong',
+    kind: text('A stable identifier, such as node_down.'),
+    severity: oneOf('`problem` means that an administrator must act. `notice` is informational.', [
+      'problem',
       'notice',
     ]),
     what: text('What was found.'),

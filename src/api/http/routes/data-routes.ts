@@ -61,7 +61,7 @@ const importedSchema = () =>
           examples: list('A few of the keys.', text('A key.')),
         }),
       ),
-      doubts: list('Other reasons why data may be missing.', text('A reason.')),
+      warnings: list('Other reasons why data may be missing.', text('A reason.')),
     },
     {
       durationMs: integer('How long writing took.'),
@@ -98,20 +98,20 @@ export function dataRoutes(): Route[] {
   const routeOf = (
     {
       name,
-      rights,
+      permissions,
       movesData = true,
       file = null,
-    }: Pick<JobKind, 'rights'> & Partial<JobKind> & { readonly name: keyof typeof DATA_JOBS },
+    }: Pick<JobKind, 'permissions'> & Partial<JobKind> & { readonly name: keyof typeof DATA_JOBS },
     route: Omit<Route, 'id' | 'tag' | 'serve'> & Partial<Pick<Route, 'tag'>>,
   ): Route => {
-    const needs = `Requires the permissions ${rights.map((act) => `+${act.name}`).join(', ')}, and permission for each operation that it performs.`;
+    const needs = `Requires the permissions ${permissions.map((action) => `+${action.name}`).join(', ')}, and permission for each operation that it performs.`;
     return {
       tag: 'Data',
       ...route,
       id: name,
       description: [route.description, needs, ...(movesData ? [ONE_AT_A_TIME] : [])].join(' '),
       serve: (call) =>
-        runner.run(call, { name, rights, movesData, file }, async (job) => {
+        runner.run(call, { name, permissions, movesData, file }, async (job) => {
           const [jobs, adapters] = await Promise.all([
             import('../data-jobs.js'),
             must(call.deps.loadJobAdapters, 'loadJobAdapters, which the runner has checked')(),
@@ -128,7 +128,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'backup',
-        rights: [ACTS.backup, ACTS.status],
+        permissions: [ACTS.backup, ACTS.status],
         file: { contentType: FILE_TYPES.archive, name: 'quorate-backup.tar' },
       },
       {
@@ -143,7 +143,7 @@ export function dataRoutes(): Route[] {
     ),
     lastBackupRoute(),
     routeOf(
-      { name: 'restore', rights: [ACTS.restore, ACTS.status] },
+      { name: 'restore', permissions: [ACTS.restore, ACTS.status] },
       {
         method: 'PUT',
         path: `${ADMIN_PATH}restore`,
@@ -173,7 +173,7 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'abortRestore', rights: [ACTS.restore, ACTS.status], movesData: false },
+      { name: 'abortRestore', permissions: [ACTS.restore, ACTS.status], movesData: false },
       {
         method: 'POST',
         path: `${ADMIN_PATH}restore/abort`,
@@ -192,7 +192,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'export',
-        rights: [commandNamed('scan'), commandNamed('get')],
+        permissions: [commandNamed('scan'), commandNamed('get')],
         file: { contentType: FILE_TYPES.lines, name: 'quorate-export.jsonl' },
       },
       {
@@ -211,7 +211,10 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'import', rights: [commandNamed('set'), commandNamed('scan'), ACTS.status, ACTS.readSettings] },
+      {
+        name: 'import',
+        permissions: [commandNamed('set'), commandNamed('scan'), ACTS.status, ACTS.readSettings],
+      },
       {
         method: 'PUT',
         path: `${ADMIN_PATH}import`,
@@ -232,14 +235,18 @@ export function dataRoutes(): Route[] {
         body: 'file',
         responses: {
           200: {
-            description: 'The import has finished. It is complete if `skipped` and `doubts` are empty.',
+            description: 'The import has finished. It is complete if `skipped` and `warnings` are empty.',
             body: importedSchema(),
           },
         },
       },
     ),
     routeOf(
-      { name: 'promote', rights: [ACTS.changeSettings, ACTS.readSettings, ACTS.status], movesData: false },
+      {
+        name: 'promote',
+        permissions: [ACTS.changeSettings, ACTS.readSettings, ACTS.status],
+        movesData: false,
+      },
       {
         method: 'POST',
         path: `${ADMIN_PATH}promote`,
@@ -271,7 +278,7 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'deletePrefix', rights: [commandNamed('scan'), commandNamed('del')], movesData: false },
+      { name: 'deletePrefix', permissions: [commandNamed('scan'), commandNamed('del')], movesData: false },
       {
         method: 'DELETE',
         path: '/v1/keys',
@@ -291,7 +298,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'supportBundle',
-        rights: [ACTS.debug, ACTS.status],
+        permissions: [ACTS.debug, ACTS.status],
         file: { contentType: FILE_TYPES.gzip, name: 'quorate-support.tar.gz' },
       },
       {

@@ -64,8 +64,8 @@ export const explainRoute = (): Route => ({
     const { deps, session, key } = call;
     requireMember(deps);
     const { explain } = await import('../data-jobs.js');
-    const lacking = (act: Act): string | null =>
-      session.login.principal.permissions.allows(act) ? null : act.name;
+    const lacking = (action: Act): string | null =>
+      session.login.principal.permissions.allows(action) ? null : action.name;
     const lacks = { rules: lacking(ACTS.readSettings), trace: lacking(ACTS.traceKey) };
     const job = new HttpJob(call, deps.logger, null);
     const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });

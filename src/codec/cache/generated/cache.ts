@@ -1152,7 +1152,7 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
 });
 
 /** Why a request failed. See docs/reference/grpc.md for each reason's meaning and whether you can retry. */
-export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
+export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialized: 13, alreadyInitialized: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 
 export interface ErrorMessage {

@@ -219,7 +219,7 @@ const SAMPLES: {
     response: {
       restore: {
         ...{ id: 'r', backup: 'b', source: '/b', options: '--ttl rebase', closesCluster: true },
-        ...{ shardsDone: 1, shardsTotal: 2, lastingKeys: 2 ** 33, isFinishing: true },
+        ...{ shardsDone: 1, shardsTotal: 2, persistentKeys: 2 ** 33, isFinishing: true },
       },
       nowMs: 2 ** 41,
     },
@@ -263,8 +263,8 @@ const SAMPLES: {
     request: { shards: 16, replicas: 3, waitMs: 30_000, allowFewer: true },
     response: { clusterId: 'c', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 },
   },
-  found: {
-    request: { step: 'genesis', founder: INSTANCE, nodeId: 2, state: STATE },
+  bootstrap: {
+    request: { step: 'genesis', initiator: INSTANCE, nodeId: 2, state: STATE },
     response: { accepted: false, reason: 'claimed by another' },
   },
   place: {
@@ -350,7 +350,7 @@ const SAMPLES: {
       group: 3,
       index: 70_000_000_000,
       differsFrom: 69_000_000_000,
-      replicas: (['equal', 'differs', 'rotten', 'unreachable'] as const).map((verdict, i) => ({
+      replicas: (['equal', 'differs', 'corrupt', 'unreachable'] as const).map((verdict, i) => ({
         replica: i + 1,
         node: i + 2,
         isLearner: i === 3,
@@ -399,10 +399,10 @@ const SAMPLES: {
   },
   audit: {
     request: { group: 3, replica: 4, index: 70_000_000_000, waitMs: 500, mode: 'slow' },
-    response: { hash: '0123456789abcdef', isRotten: true, rehashedIndex: 9, items: 2, noted: STATE },
+    response: { hash: '0123456789abcdef', isCorrupt: true, rehashedIndex: 9, items: 2, noted: STATE },
   },
   fence: {
-    request: { group: 3, replica: 4, term: 5, configurationVersion: 6, isRotten: true },
+    request: { group: 3, replica: 4, term: 5, configurationVersion: 6, isCorrupt: true },
     response: { isFenced: true },
   },
   checkpoint: {
@@ -462,8 +462,8 @@ const SAMPLES: {
           id: 2,
           state: 'draining',
           isAlive: true,
-          unheardBy: [3],
-          isUnsteady: true,
+          unreachableFrom: [3],
+          isFlapping: true,
           addresses: ADDRESSES,
           labels: ['zone=a', 'host=h1'],
           weight: 100,
@@ -580,10 +580,10 @@ describe('control over gRPC', () => {
     const steps: string[] = [];
     const address = await listen((_, request, reply) => {
       if ('step' in request) steps.push(request.step);
-      reply(null, SAMPLES.found.response as never);
+      reply(null, SAMPLES.bootstrap.response as never);
     });
     for (const step of ['claim', 'genesis', 'release'] as const) {
-      await call(address, 'found', { ...SAMPLES.found.request, step });
+      await call(address, 'bootstrap', { ...SAMPLES.bootstrap.request, step });
     }
     expect(steps).toEqual(['claim', 'genesis', 'release']);
   });

@@ -314,10 +314,10 @@ it('is audited, counted, listed as slow, and known to `quorate explain`', () => 
   harness.settle();
   const { data, access } = harness.auditFiles.lines;
   expect([...data, ...access.slice(-1)]).toMatchObject([
-    { act: 'mset', details: ['pay1', 'pay2'], result: 'ok' },
-    { act: 'mget', details: ['pay3'], result: 'ok' },
-    { act: 'incr', details: ['pay1'], result: 'INVALID_ARGUMENT' },
-    { act: 'rename', details: ['secret'], result: 'PERMISSION_DENIED' },
+    { action: 'mset', details: ['pay1', 'pay2'], result: 'ok' },
+    { action: 'mget', details: ['pay3'], result: 'ok' },
+    { action: 'incr', details: ['pay1'], result: 'INVALID_ARGUMENT' },
+    { action: 'rename', details: ['secret'], result: 'PERMISSION_DENIED' },
   ]);
   expect(harness.slowOperations.slice(0, 4)).toEqual([
     'mset pay1',

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { decodeMapMessage, UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
-import { refuseUninitialised } from '../../../../src/api/grpc/index.js';
+import { rejectUninitialized } from '../../../../src/api/grpc/index.js';
 import type { CacheFailure } from '../../../../src/ports/index.js';
 import { FakeDirectory } from '../resp/fake-directory.js';
 import { GrpcHarness, errorOf, FakeMessageStream } from './grpc-harness.js';
@@ -123,8 +123,8 @@ describe('the shard map', () => {
 });
 
 describe('a node that is not a member yet', () => {
-  it('rejects every call as NOT_INITIALISED', () => {
-    const cache = refuseUninitialised();
+  it('rejects every call as NOT_INITIALIZED', () => {
+    const cache = rejectUninitialized();
     const failures: (CacheFailure | null)[] = [];
     cache.unary('Get', NO_REQUEST, Infinity, (failure) => failures.push(failure));
     for (const open of [cache.pipeline, (s: FakeMessageStream) => cache.watchShardMap(NO_REQUEST, s)]) {
@@ -132,7 +132,7 @@ describe('a node that is not a member yet', () => {
       open(stream);
       failures.push(stream.ended?.failure ?? null);
     }
-    expect(failures.map((failure) => failure?.code)).toEqual(Array(3).fill('NOT_INITIALISED'));
+    expect(failures.map((failure) => failure?.code)).toEqual(Array(3).fill('NOT_INITIALIZED'));
     expect(errorOf(failures[0] ?? null)).toMatchObject({ reason: 13, retryAfterMs: 500 });
   });
 });

@@ -160,7 +160,7 @@ describe('a transaction', () => {
     ];
     for (const attempt of attempts) expect(reasonOf(run(harness, attempt))).toBe('PERMISSION_DENIED');
     expect(run(harness, transaction([set(A), { key: A, get: {} }], [{ key: A }])).applied).toBe(true);
-    expect(harness.auditFiles.lines.data.map(({ act }) => act)).toEqual(['set', 'get']);
+    expect(harness.auditFiles.lines.data.map(({ action }) => action)).toEqual(['set', 'get']);
   });
 });
 

@@ -17,7 +17,7 @@ function run(words: string[], cluster: Partial<ClusterResponse> = {}): Promise<R
 
 async function problemsIn(cluster: Partial<ClusterResponse>): Promise<string[]> {
   const { out } = await run(['status', '--json'], cluster);
-  return (JSON.parse(out) as { troubles: string[] }).troubles;
+  return (JSON.parse(out) as { problems: string[] }).problems;
 }
 
 describe('status', () => {

@@ -177,7 +177,7 @@ test('the items of all databases are hashed again, to find bit rot', () => {
   const d = filled();
   const rehash = d.kv.rehash();
   while (rehash.step());
-  expect([rehash.isRotten, rehash.items]).toEqual([false, 316]);
+  expect([rehash.isCorrupt, rehash.items]).toEqual([false, 316]);
 });
 
 test('reading an empty database takes no memory', () => {

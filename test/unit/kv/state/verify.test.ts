@@ -6,10 +6,10 @@ import { createKv, type Kv } from '../../../../src/kv/index.js';
 import { flipValueBit } from '../../../support/memory-rot.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom } from '../kv-driver.js';
 
-function finished(rehash: StateRehash): { isRotten: boolean; items: number; steps: number } {
+function finished(rehash: StateRehash): { isCorrupt: boolean; items: number; steps: number } {
   let steps = 1;
   while (rehash.step()) steps++;
-  return { isRotten: rehash.isRotten, items: rehash.items, steps };
+  return { isCorrupt: rehash.isCorrupt, items: rehash.items, steps };
 }
 
 test('a mark returns its log index and changes neither items nor versions', () => {
@@ -87,11 +87,11 @@ function filled(): KvDriver {
 
 test('the hash of intact memory equals the stored sum, and is computed in bounded steps', () => {
   const d = filled();
-  const { isRotten, items, steps } = finished(d.kv.rehash());
-  expect([isRotten, items]).toEqual([false, 3015]);
+  const { isCorrupt, items, steps } = finished(d.kv.rehash());
+  expect([isCorrupt, items]).toEqual([false, 3015]);
   // 3,000 small items in steps of 256, and 700 KB of values in steps of 64 KiB.
   expect(steps).toBeGreaterThan(3000 / 256 + 5);
-  expect(finished(createKv(DEFAULTS).rehash())).toEqual({ isRotten: false, items: 0, steps: 1 });
+  expect(finished(createKv(DEFAULTS).rehash())).toEqual({ isCorrupt: false, items: 0, steps: 1 });
 });
 
 test('writes, deletes, reaps and flushes between the steps make no difference', () => {
@@ -104,8 +104,8 @@ test('writes, deletes, reaps and flushes between the steps make no difference', 
     d.reap();
     if (turn === 8) d.run(cmd.flush());
   }
-  expect([rehash.isRotten, rehash.items]).toEqual([false, 3015]);
-  expect(finished(d.kv.rehash()).isRotten).toBe(false);
+  expect([rehash.isCorrupt, rehash.items]).toEqual([false, 3015]);
+  expect(finished(d.kv.rehash()).isCorrupt).toBe(false);
 });
 
 test('a dropped check releases its items and has no work left', () => {
@@ -122,9 +122,9 @@ test('one flipped bit of memory is found anywhere, and doesn’t change the stor
     const before = d.kv.stateHash();
     flipValueBit(d.kv, key);
     expect(d.kv.stateHash()).toBe(before);
-    expect(finished(d.kv.rehash())).toMatchObject({ isRotten: true, items: 3015 });
+    expect(finished(d.kv.rehash())).toMatchObject({ isCorrupt: true, items: 3015 });
     flipValueBit(d.kv, key);
-    expect(finished(d.kv.rehash()).isRotten).toBe(false);
+    expect(finished(d.kv.rehash()).isCorrupt).toBe(false);
   }
 });
 

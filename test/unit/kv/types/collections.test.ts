@@ -9,7 +9,7 @@ import { TreeReader, type Tree } from '../../../../src/kv/table/tree.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, restOf, type Shown } from '../kv-driver.js';
-import { command, isRotten, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
+import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
 const TYPES = ['list', 'hash', 'set', 'zset'] as const;
 const FORMS = [
@@ -130,12 +130,12 @@ test('E188 the rehash finds two list elements that were exchanged in memory', ()
     b.bytes.set(saved, b.start);
   };
   exchange();
-  expect(isRotten(d.kv)).toBe(true);
+  expect(isCorrupt(d.kv)).toBe(true);
   expect(() => loadedFrom(chunksOf(d.kv))).toThrow('its items are not those that were written');
   reader.read(200, a);
   reader.read(800, b);
   exchange();
-  expect(isRotten(d.kv)).toBe(false);
+  expect(isCorrupt(d.kv)).toBe(false);
 });
 
 test('E189 a checkpoint has the state of its index despite pushes, trims and deletes, and then pins nothing', () => {
@@ -182,7 +182,7 @@ test.each([false, true])(
     redis.call('SADD', 'h', 'other type') error('failed on purpose')`;
     expect(d.script(script)).toContain('failed on purpose');
     expect([d.kv.stateHash(), d.kv.charge, d.kv.lastVersion]).toEqual(before);
-    expect([d.eventsAfter(before[2] as number), isRotten(d.kv)]).toEqual([[], false]);
+    expect([d.eventsAfter(before[2] as number), isCorrupt(d.kv)]).toEqual([[], false]);
     expect([d.do('zcard z'), d.do('lindex l 0'), d.do('hlen h')]).toEqual([3000n, '$m0', 5n]);
     if (source !== null) {
       const loaded = loadedFrom(restOf(source, 4096));

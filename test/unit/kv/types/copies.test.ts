@@ -5,7 +5,7 @@ import { RdbReader, writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { describeCollection, describeKeys } from '../../../support/clients/cluster-keys.js';
 import { payloadsOf, SAMPLE_COMMANDS } from '../../../support/clients/sample-collections.js';
 import { KvDriver, type Shown } from '../kv-driver.js';
-import { command, isRotten, liveBlocks, range, TypesDriver } from './types-driver.js';
+import { command, isCorrupt, liveBlocks, range, TypesDriver } from './types-driver.js';
 
 const BAD_FORMAT = '-ERR Bad data format';
 const drivers: TypesDriver[] = [];
@@ -102,7 +102,7 @@ describe('RESTORE', () => {
       expect(contentOf(d, 'copy')).toBe(contentOf(d, key));
     }
     expect(contentOf(d, 'stream').split(' ')).toHaveLength(1 + 4500 + 1 + 2 * (1 + 2 + 3000));
-    expect(isRotten(d.kv)).toBe(false);
+    expect(isCorrupt(d.kv)).toBe(false);
   });
 
   test.each([
@@ -190,7 +190,7 @@ describe('a collection that is written in pieces', () => {
     d.setBudget(d.kv.charge + 100);
     const last = command('load-piece k', [pieceOf('set', 'c'), 9000, 1, 's', second]);
     expect([d.run(last), d.run(last)]).toEqual([1n, -1n]);
-    expect([d.do('scard k'), d.do('pttl k'), d.do('exists s'), isRotten(d.kv)]).toEqual([
+    expect([d.do('scard k'), d.do('pttl k'), d.do('exists s'), isCorrupt(d.kv)]).toEqual([
       202n,
       9000n,
       0n,

@@ -21,7 +21,7 @@ import {
   type Shown,
 } from '../kv-driver.js';
 import type { Rules } from '../rules/rule-driver.js';
-import { command, isRotten, liveBlocks, range, TypesDriver } from './types-driver.js';
+import { command, isCorrupt, liveBlocks, range, TypesDriver } from './types-driver.js';
 
 /** L, H, S, Z and X are keys of each type, and K any key. m is a member, n a number, and `*` repeats the words after it. */
 const TEMPLATES = `
@@ -137,7 +137,7 @@ test.each<[string, Rules, number]>([
       if (views.length > 2) views.splice(0, 1).forEach(finishView);
       if (step % 200 !== 199) continue;
       views.splice(0).forEach(finishView);
-      expect([isRotten(other), other.pinnedBytes]).toEqual([false, 0]);
+      expect([isCorrupt(other), other.pinnedBytes]).toEqual([false, 0]);
       checkRuleUsage(other);
       const restarted = loadedFrom(chunksOf(other), options);
       other.close();

@@ -28,10 +28,10 @@ export function stateOf(kv: Kv): ShardState {
   return (kv as unknown as { readonly state: ShardState }).state;
 }
 
-export function isRotten(kv: Kv): boolean {
+export function isCorrupt(kv: Kv): boolean {
   const rehash = kv.rehash();
   while (rehash.step());
-  return rehash.isRotten;
+  return rehash.isCorrupt;
 }
 
 const NAMES = new Map<number, string>(Object.entries(EventName).map(([name, number]) => [number, name]));

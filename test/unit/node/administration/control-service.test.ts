@@ -50,8 +50,8 @@ function memberOf(): ClusterNode {
 const HELLO = { from: makeInstance(2), clusterId: '' };
 const INIT = { shards: 1, replicas: 1, waitMs: 0, allowFewer: false };
 
-function found(step: 'claim' | 'genesis', state = STATE): ControlMethods['found']['request'] {
-  return { step, founder: makeInstance(2), nodeId: 1, state: encodeMetaState(state) };
+function bootstrapStep(step: 'claim' | 'genesis', state = STATE): ControlMethods['bootstrap']['request'] {
+  return { step, initiator: makeInstance(2), nodeId: 1, state: encodeMetaState(state) };
 }
 
 test('status is answered at any time', () => {
@@ -63,7 +63,7 @@ test('a node reports that it is starting while it opens its directory', () => {
     const { ask } = service(context);
     expect(ask('hello', HELLO)).toMatchObject({ code: 'UNAVAILABLE' });
     expect(ask('init', INIT)).toMatchObject({ code: 'UNAVAILABLE' });
-    expect(ask('found', found('claim'))).toMatchObject({ code: 'UNAVAILABLE' });
+    expect(ask('bootstrap', bootstrapStep('claim'))).toMatchObject({ code: 'UNAVAILABLE' });
   }
 });
 
@@ -78,22 +78,22 @@ test('a server without a cluster answers hello, init and found, and rejects a jo
       calls.push('init');
       reply(null, 'founded');
     },
-    onFound: (_request: unknown, reply: (failure: null, response: unknown) => void) => {
-      calls.push('found');
+    onBootstrap: (_request: unknown, reply: (failure: null, response: unknown) => void) => {
+      calls.push('bootstrap');
       reply(null, 'accepted');
     },
   } as unknown as UninitializedNode;
   const { ask } = service({ uninitializedNode });
   expect(ask('hello', HELLO)).toMatchObject({ clusterId: '' });
   expect(ask('init', INIT)).toBe('founded');
-  expect(ask('found', found('claim'))).toBe('accepted');
-  expect(ask('join', { from: makeInstance(2), clusterId: '' })).toMatchObject({ code: 'NOT_INITIALISED' });
-  expect(calls).toEqual(['hello', 'init', 'found']);
+  expect(ask('bootstrap', bootstrapStep('claim'))).toBe('accepted');
+  expect(ask('join', { from: makeInstance(2), clusterId: '' })).toMatchObject({ code: 'NOT_INITIALIZED' });
+  expect(calls).toEqual(['hello', 'init', 'bootstrap']);
 });
 
 test('E118 a member rejects another init, naming its cluster', () => {
   const answer = service({ clusterNode: memberOf() }).ask('init', INIT);
-  expect(answer).toMatchObject({ code: 'ALREADY_INITIALISED' });
+  expect(answer).toMatchObject({ code: 'ALREADY_INITIALIZED' });
   expect(JSON.stringify(answer)).toContain('cluster-a');
 });
 
@@ -109,9 +109,11 @@ test('a member answers hello with its cluster, and a join with id and state', ()
 
 test('E48 a member accepts the genesis of its own cluster again, and no claim or genesis of another one', () => {
   const { ask } = service({ clusterNode: memberOf() });
-  expect(ask('found', found('genesis'))).toEqual({ accepted: true, reason: '' });
-  expect(ask('found', found('genesis', makeState(3, 4, 3, 'cluster-b')))).toMatchObject({ accepted: false });
-  const claimed = ask('found', found('claim'));
+  expect(ask('bootstrap', bootstrapStep('genesis'))).toEqual({ accepted: true, reason: '' });
+  expect(ask('bootstrap', bootstrapStep('genesis', makeState(3, 4, 3, 'cluster-b')))).toMatchObject({
+    accepted: false,
+  });
+  const claimed = ask('bootstrap', bootstrapStep('claim'));
   expect(claimed).toMatchObject({ accepted: false });
   expect(JSON.stringify(claimed)).toContain('cluster-a');
 });

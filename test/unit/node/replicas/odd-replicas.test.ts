@@ -9,7 +9,9 @@ import { compareReplicas } from '../../../../src/node/replicas/replica-checks.js
 function judge(answers: string, outgoing: number[] = []): [odd: number[], toFence: number | null] {
   const words = answers.split(' ');
   const states = words.flatMap((word, i) =>
-    word === '-' ? [] : [{ replica: i + 1, node: i + 1, hash: word.charAt(0), isRotten: word.endsWith('!') }],
+    word === '-'
+      ? []
+      : [{ replica: i + 1, node: i + 1, hash: word.charAt(0), isCorrupt: word.endsWith('!') }],
   );
   const { odd, toFence } = compareReplicas(states, { voters: words.map((_, i) => i + 1), outgoing }, 1);
   return [odd.map(({ replica }) => replica), toFence?.replica ?? null];
@@ -43,6 +45,6 @@ it('no replica is fenced during a membership change', () => {
 });
 
 it('a learner’s hash does not count, but the learner can be fenced', () => {
-  const states = ['a', 'b', 'b'].map((hash, i) => ({ replica: i + 1, node: i + 1, hash, isRotten: false }));
+  const states = ['a', 'b', 'b'].map((hash, i) => ({ replica: i + 1, node: i + 1, hash, isCorrupt: false }));
   expect(compareReplicas(states, { voters: [1], outgoing: [] }, 1).toFence?.replica).toBe(2);
 });

@@ -36,7 +36,7 @@ const RECOVERED: RecoveredGroup = {
 /** Recovers on a node where reading any checkpoint fails with this error. By default the files are corrupt. */
 function recover(
   recovered: RecoveredGroup,
-  failure = new StorageError('DAMAGED_CHECKPOINT', 'frame 1: wrong CRC'),
+  failure = new StorageError('CORRUPT_CHECKPOINT', 'frame 1: wrong CRC'),
 ): TestNode {
   const node = new TestHosts(3).start().node(1);
   const checkpoints: CheckpointStore = Object.assign(Object.create(node.checkpoints), {
@@ -95,7 +95,7 @@ test('E62 a suspect replica applies nothing of its log, which may hold entries t
 
 test('E125 a checkpoint with an unknown cluster version does not count as corrupt, and the node exits', () => {
   const cause = new UnknownVersionError('the snapshot of a shard', 2, { min: 1, max: 1 });
-  const wrapped = new StorageError('DAMAGED_CHECKPOINT', 'checkpoint file: unreadable', { cause });
+  const wrapped = new StorageError('CORRUPT_CHECKPOINT', 'checkpoint file: unreadable', { cause });
   const node = recover(RECOVERED, wrapped);
   expect([node.fatals, node.host.replica(GROUP)]).toEqual([['refused'], null]);
 });

@@ -29,7 +29,7 @@ function answers(...audits: (Partial<AuditResponse> | null)[]): Answers {
     audit:
       audit === null
         ? null
-        : { hash: RIGHT, isRotten: false, rehashedIndex: 9, items: 5, noted: new Uint8Array(0), ...audit },
+        : { hash: RIGHT, isCorrupt: false, rehashedIndex: 9, items: 5, noted: new Uint8Array(0), ...audit },
   }));
 }
 
@@ -48,7 +48,7 @@ test('two replicas that differ are both reported', () => {
 });
 
 test('memory corruption is reported before a difference, and replicas that don’t reply are ignored', () => {
-  expect(verdicts({}, { hash: WRONG, isRotten: true }, null)).toEqual(['equal', 'rotten', 'unreachable']);
+  expect(verdicts({}, { hash: WRONG, isCorrupt: true }, null)).toEqual(['equal', 'corrupt', 'unreachable']);
   expect(verdicts({}, { hash: '' }, {})).toEqual(['equal', 'unreachable', 'equal']);
   expect(verdicts({ hash: '' }, null)).toEqual(['unreachable', 'unreachable']);
   expect(compare(1, 9, answers(null)).replicas[0]?.detail).toBe('gone');
@@ -91,7 +91,7 @@ test('at most four audits run at once on a node, each for a bounded time', () =>
   // There is capacity again, because the leader's first entry is applied.
   ask(1);
   hosts.world.run(50);
-  expect(told[5]).toMatchObject({ isRotten: false, items: 0 });
+  expect(told[5]).toMatchObject({ isCorrupt: false, items: 0 });
   verifier.stop();
   ask(1);
   expect(told[6]).toMatchObject({ code: 'UNAVAILABLE', message: 'the node is shutting down' });

@@ -279,7 +279,7 @@ test('a sole voter becomes the leader on its first tick; a group without voters 
 
 test('E23 a replica without a configuration accepts messages of any replica that has one: it may be a voter by now', () => {
   const raft = createRaft(makeOptions(1), { ...makeInitial([]), configuration: NO_CONFIGURATION });
-  expect(raft.step(makeMessage('vote', { term: 3, configurationVersion: 0 }))).toBe('stranger');
+  expect(raft.step(makeMessage('vote', { term: 3, configurationVersion: 0 }))).toBe('unknown_sender');
   raft.step(makeMessage('vote', { term: 3 }));
   expect(sent(raft)).toMatchObject([{ type: 'vote_response', granted: true }]);
   raft.step(makeMessage('append', { term: 3, entries: makeEntries([3]) }));

@@ -140,10 +140,10 @@ test('a snapshot from before its sender joined is accepted once the sender is kn
   const configuration = makeConfiguration(IDS, { version: configurationVersion });
   const snapshot = { index: 9, term: 1, configuration };
   const message = makeMessage('snapshot', { from: 7, term: 2, configurationVersion, snapshot });
-  expect(raft.step(message)).toBe('stranger');
+  expect(raft.step(message)).toBe('unknown_sender');
   raft.step(makeMessage('heartbeat', { from: 7, term: 2, configurationVersion: configurationVersion + 3 }));
   expect(raft.leader).toBe(7);
-  expect(raft.step({ ...message, term: 1 })).toBe('stranger');
+  expect(raft.step({ ...message, term: 1 })).toBe('unknown_sender');
   expect(raft.step(message)).toBe('taken');
   expect(raft.lastIndex).toBe(9);
 });

@@ -127,7 +127,7 @@ describe('a corrupt or wrong checkpoint file', () => {
     const { error } = world.outcome<CheckpointMeta | null>((done) =>
       store.load(GROUP, POINTER, loader, done),
     );
-    expect([error?.code, dropped]).toEqual(['DAMAGED_CHECKPOINT', 1]);
+    expect([error?.code, dropped]).toEqual(['CORRUPT_CHECKPOINT', 1]);
     expect(error?.message).toContain('3 items instead of 4');
     expect(world.counter('snapshots_failed_total')).toBe(1);
   });
@@ -154,13 +154,13 @@ describe('a corrupt or wrong checkpoint file', () => {
     };
     const careful = openCheckpoints({ ...world.ports, compressor: counting });
     put(world, assemble(header, [frameOf(0, bomb, new Uint8Array(1000))]));
-    expect(load(world, careful).code).toBe('DAMAGED_CHECKPOINT');
+    expect(load(world, careful).code).toBe('CORRUPT_CHECKPOINT');
     expect(taken).toHaveLength(1);
     expect(taken[0]).toBeLessThan(1024 * 1024);
     // A block that declares more bytes than LZ4 can encode is rejected before it's decompressed.
     const small = lz4Compressor.compress(new Uint8Array(1000));
     put(world, assemble(header, [frameOf(0, small, new Uint8Array(1000), 600 * 1024 * 1024)]));
-    expect(load(world, careful).code).toBe('DAMAGED_CHECKPOINT');
+    expect(load(world, careful).code).toBe('CORRUPT_CHECKPOINT');
     expect(taken).toHaveLength(1);
   });
 });

@@ -299,7 +299,7 @@ describe('checkpoints', () => {
       const pointer = write(world, store, makeMeta(), makeChunks(3));
       world.disk.corruptFile(`${PLACE}/${pointer.file}`, i < 60 ? i : prng.below(bytes));
       const { error, loader } = load(world, store, pointer);
-      expect(error?.code).toBe('DAMAGED_CHECKPOINT');
+      expect(error?.code).toBe('CORRUPT_CHECKPOINT');
       expect(loader.finished).toBe(false);
     }
     expect(load(world, store, older).error).toBeNull();
@@ -315,7 +315,7 @@ describe('checkpoints', () => {
     const cases = [
       [whole.subarray(0, 5), 'TRUNCATED_CHECKPOINT'],
       [whole.subarray(0, whole.length - 1), 'TRUNCATED_CHECKPOINT'],
-      [[...whole, 0], 'DAMAGED_CHECKPOINT'],
+      [[...whole, 0], 'CORRUPT_CHECKPOINT'],
     ] as const;
     for (const [bytes, code] of cases) {
       world.do((done) =>
@@ -627,7 +627,7 @@ describe('checkpoints', () => {
     const pointer = write(world, store, makeMeta(), makeChunks(1));
     world.disk.corruptFile(`${PLACE}/${pointer.file}`, 20);
     const outcome = world.outcome((done) => store.openStream(GROUP, pointer, done));
-    expect(outcome.error?.code).toBe('DAMAGED_CHECKPOINT');
+    expect(outcome.error?.code).toBe('CORRUPT_CHECKPOINT');
     world.do((done) => store.prune(GROUP, [{ index: 200, term: 1, file: 'other' }], done));
     expect(world.disk.names(PLACE)).toEqual([]);
   });

@@ -76,7 +76,7 @@ it.each(['damaged', 'missing'])('R26 a %s piece makes the entry corrupt, and its
   if (how === 'missing') tamper(world, generation, (batch) => batch.del(piece));
   else {
     world.disk.flipStoredValue(generation, (key) => key === piece);
-    expect(world.outcome((done) => log.fetch(1, 3, 5, 1000, done)).error?.code).toBe('DAMAGED_ENTRY');
+    expect(world.outcome((done) => log.fetch(1, 3, 5, 1000, done)).error?.code).toBe('CORRUPT_ENTRY');
   }
   const again = world.reopen();
   expect(groupOf(again, 1)).toMatchObject({ lastIndex: 2, suspect: 'log entry 3 is missing or corrupt' });

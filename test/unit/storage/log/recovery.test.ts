@@ -272,7 +272,7 @@ describe('recovery outcomes', () => {
     const { log, generation } = makeDrainedNode(world);
     world.disk.flipStoredValue(generation, isPack(1, 10));
     const { error, value } = world.outcome((done) => log.fetch(1, 7, 9, 1000, done));
-    expect(error?.code).toBe('DAMAGED_ENTRY');
+    expect(error?.code).toBe('CORRUPT_ENTRY');
     expect(value).toBeNull();
     expect(world.counter('log_corrupt_records_total')).toBe(1);
   });
@@ -292,7 +292,7 @@ describe('recovery outcomes', () => {
       const { world, log } = restartWithDamage(5);
       expect(suspects(log)).toEqual([null, null]);
       expect(world.counter('log_corrupt_records_total')).toBe(0);
-      expect(world.outcome((done) => log.fetch(1, 1, 9, 1000, done)).error?.code).toBe('DAMAGED_ENTRY');
+      expect(world.outcome((done) => log.fetch(1, 1, 9, 1000, done)).error?.code).toBe('CORRUPT_ENTRY');
       expect(fetchAll(world, log, 1, 6, 11)).toHaveLength(5);
     });
 
@@ -536,7 +536,7 @@ describe('recovery outcomes', () => {
     drainAndKill(world);
     damageRecord(world, (key) => key[0] === 0xff && key[4] === RecordKind.nodeValue);
     const { error } = world.openOutcome();
-    expect(error?.code).toBe('DAMAGED_NODE_RECORD');
+    expect(error?.code).toBe('CORRUPT_NODE_RECORD');
     expect(error?.message).toContain('identity');
   });
 
@@ -628,7 +628,7 @@ describe('recovery outcomes', () => {
       makeNode(world, 2, 3);
       tamper(world, STORE, change);
       const { error } = world.openOutcome();
-      expect(error?.code).toBe('DAMAGED_NODE_RECORD');
+      expect(error?.code).toBe('CORRUPT_NODE_RECORD');
       expect(error?.message).toContain(names[i]);
     }
   });

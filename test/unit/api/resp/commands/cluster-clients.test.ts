@@ -103,7 +103,7 @@ it('MONITOR is in the audit trail as soon as the other nodes are notified', () =
   const { w, ask } = connected();
   expect(ask(1, 'MONITOR')).toBe('+OK\r\n');
   w.advance(1_000);
-  expect(w.node(1).auditFiles.lines.admin).toMatchObject([{ act: 'monitor', result: 'ok' }]);
+  expect(w.node(1).auditFiles.lines.admin).toMatchObject([{ action: 'monitor', result: 'ok' }]);
 });
 
 describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {

@@ -73,7 +73,7 @@ describe('shard verify', () => {
     expect(out).toMatch(/3 +13 +learner +equal +0123456789abcdef +1234/);
   });
 
-  it.each(['differs', 'rotten'] as const)(
+  it.each(['differs', 'corrupt'] as const)(
     'exits with 1 for a replica with the verdict %s',
     async (verdict) => {
       const { code, out } = await run(['shard', 'verify', '1'], ['equal', 'equal', verdict]);
@@ -123,8 +123,8 @@ describe('shard verify', () => {
   });
 
   it('prints all as JSON', async () => {
-    const { out } = await run(['shard', 'verify', '1', '--json'], ['equal', 'rotten']);
-    const replicas = [replica(1, 'equal'), replica(2, 'rotten')].map(({ isLearner, ...rest }) => ({
+    const { out } = await run(['shard', 'verify', '1', '--json'], ['equal', 'corrupt']);
+    const replicas = [replica(1, 'equal'), replica(2, 'corrupt')].map(({ isLearner, ...rest }) => ({
       ...rest,
       learner: isLearner,
     }));
@@ -143,7 +143,7 @@ describe('shard verify', () => {
   it('explains the verdicts and exit codes in its help', async () => {
     const { code, out } = await run(['shard', 'verify', '--help'], []);
     expect(code).toBe(0);
-    for (const word of ['equal', 'differs', 'rotten', 'unreachable', 'Exit code'])
+    for (const word of ['equal', 'differs', 'corrupt', 'unreachable', 'Exit code'])
       expect(out).toContain(word);
   });
 });
