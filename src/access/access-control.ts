@@ -164,7 +164,7 @@ export class AccessControl {
     for (const { principal, permissionsText } of before) {
       this.endInvalidLogins(principal);
       if (principal.permissions.text === permissionsText) continue;
-      for (const { client } of [...principal.logins]) client.onRightsChanged?.();
+      for (const { client } of [...principal.logins]) client.onPermissionsChanged?.();
     }
   }
 
@@ -180,14 +180,14 @@ export class AccessControl {
   }
 
   /** Logs in a client that sent no credentials, using its certificate or else as `default`. */
-  logInUnasked(client: Client): Login | LoginRefusal {
-    const login = this.unaskedLogin(client);
+  logInWithoutCredentials(client: Client): Login | LoginRefusal {
+    const login = this.implicitLogin(client);
     return login === null ? NO_LOGIN : this.open(login);
   }
 
   /** Whether the client could log in without credentials. Doesn't log it in. */
-  acceptsUnasked(client: Client): boolean {
-    return this.unaskedLogin(client) !== null;
+  acceptsWithoutCredentials(client: Client): boolean {
+    return this.implicitLogin(client) !== null;
   }
 
   /**
@@ -252,7 +252,7 @@ export class AccessControl {
     login.principal.logins.delete(login);
   }
 
-  private unaskedLogin(client: Client): Login | null {
+  private implicitLogin(client: Client): Login | null {
     if (this.options.isRecovery && isLocal(client)) {
       return { principal: this.recovery, client, proof: { kind: 'recovery', value: '' } };
     }

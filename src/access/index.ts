@@ -1,7 +1,7 @@
 /** Authentication, authorization and the audit trail (docs/decisions/0045-users.md). */
 export { AccessControl, credentialsOf, type Credentials, type LoginRefusal } from './access-control.js';
 export type { Denial } from './acl-log.js';
-export { ACTS } from './acts.js';
+export { ACTIONS } from './actions.js';
 export { ADMIN_DETAILS_LENGTH_MAX, AuditTrail, type AuditEvent } from './audit-trail.js';
 export {
   isChannelRule,
@@ -9,7 +9,7 @@ export {
   isKeyRule,
   KeyUse,
   Permissions,
-  type Act,
+  type Action,
   type Grant,
 } from '../kv/acl/index.js';
 export { TokenBucket, type Client, type Login, type Principal } from './principal.js';

@@ -14,7 +14,7 @@ export interface Client {
   /** When the client logged in. Not set for Redis clients, whose connections track this themselves. */
   readonly sinceMs?: MonoMs;
   /** Called when the user's permissions have changed. */
-  onRightsChanged?(): void;
+  onPermissionsChanged?(): void;
   /** Called when the login is revoked. No more requests may be served under it. */
   onLoginEnded?(why: string): void;
 }

@@ -4,7 +4,7 @@
  */
 import { encodeUtf8, QuorateError, toHex } from '../base/index.js';
 import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../ports/index.js';
-import { ACTS } from './acts.js';
+import { ACTIONS } from './actions.js';
 import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
 import {
   blankUser,
@@ -189,7 +189,7 @@ function tokensAfter(change: UserChange, { user, token }: Prepared, deps: Change
 function hasAdministrator(table: UserTable): boolean {
   return usersOf(table).some((user) => {
     const canLogIn = user.acceptsAnyPassword || user.passwordHashes.length + user.subjects.length > 0;
-    return user.isEnabled && canLogIn && permissionsOf(table, user).allows(ACTS.changeAccess);
+    return user.isEnabled && canLogIn && permissionsOf(table, user).allows(ACTIONS.changeAccess);
   });
 }
 

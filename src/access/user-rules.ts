@@ -4,7 +4,7 @@
  */
 import { isChannelRule, isCommandRule, isKeyRule } from '../kv/acl/index.js';
 import { parseByteSize } from '../settings/index.js';
-import { ACTS } from './acts.js';
+import { ACTIONS } from './actions.js';
 import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.js';
 
 // Rules that allow commands, keys and channels, in Redis ACL syntax. They are stored only in these forms:
@@ -24,7 +24,7 @@ const ALIASES: ReadonlyMap<string, string> = new Map([
 const OWN_NAMES: ReadonlySet<string> = new Set([
   '@all',
   'quorate',
-  ...Object.values(ACTS).map(({ name }) => name),
+  ...Object.values(ACTIONS).map(({ name }) => name),
 ]);
 
 /** An invalid rule. The message uses Redis' wording where Redis has an equivalent error. */

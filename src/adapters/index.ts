@@ -27,7 +27,7 @@ export {
   machineMemoryBytes,
   openFilesLimit,
   openFilesPlan,
-  readProcessFigures,
+  readProcessStats,
   type OpenFilesPlan,
 } from './process/resources.js';
 export { profileProcess } from './process/profiler.js';

@@ -20,7 +20,7 @@ const SWEEP_MS = 1000;
 /** The fraction of time that sweeps may use. */
 const SWEEP_RATIO = 1 / 20;
 /** Nodes are rebalanced only after no node has joined, left or failed for this long. */
-const CALM_MS = 10_000;
+const STABLE_MEMBERSHIP_MS = 10_000;
 /** A new coordinator plans nothing until it has had time to make contact with all nodes. */
 const SETTLE_MS = 3_000;
 
@@ -78,7 +78,7 @@ export class Coordinator {
     return {
       ...this.factsAt(nowMs),
       isRebalancing: this.ports.settings().isRebalancing,
-      areNodesStable: nowMs - this.unchangedSinceMs >= CALM_MS,
+      areNodesStable: nowMs - this.unchangedSinceMs >= STABLE_MEMBERSHIP_MS,
       nowMs: this.ports.wallMs(),
     };
   }

@@ -67,7 +67,7 @@ export interface ShardUse {
   readonly queueBytes?: number;
   readonly strayBytes?: number;
   readonly evictableBytes?: number;
-  readonly isPressed?: boolean;
+  readonly isUnderPressure?: boolean;
 }
 
 /** The aspects of a hand-over that affect memory. */
@@ -196,7 +196,7 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const written = (group: GroupId): number => next.get(group) ?? present(group);
   const needed = (group: GroupId): number => {
     const target = targets.get(group) ?? 0;
-    const isUrgent = isHandingOver || uses.get(group)?.isPressed === true;
+    const isUrgent = isHandingOver || uses.get(group)?.isUnderPressure === true;
     const isGrowing = isUrgent && target > present(group) * (1 + moveRatio);
     return isGrowing ? target : written(group);
   };
@@ -248,7 +248,7 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const wanted = (group: GroupId): number => {
     const use = uses.get(group);
     if (use === undefined) return present(group);
-    if (use.isPressed === true) return Math.max(d.useOf(use), d.budgetOf(use)) * WANT_RATIO;
+    if (use.isUnderPressure === true) return Math.max(d.useOf(use), d.budgetOf(use)) * WANT_RATIO;
     const isFull = d.useOf(use) >= FULL_RATIO * d.budgetOf(use) && d.budgetOf(use) > 0;
     return d.useOf(use) * (isFull ? WANT_RATIO : 1);
   };
@@ -350,7 +350,7 @@ interface Need {
   /** The data that remains to be copied to it. The evictable part shrinks when this node makes the source evict. */
   readonly comingKept: number;
   readonly comingEvictable: number;
-  readonly isPressed: boolean;
+  readonly isUnderPressure: boolean;
 }
 
 function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'strays' | 'evictable'> {
@@ -367,7 +367,12 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
   const use = uses.get(group);
   const parts = partsOf(use, d);
   const gained = Math.max(0, parts.evictable - partsOf(firstUses?.get(group) ?? use, d).evictable);
-  const own = { ...parts, evictable: parts.evictable - gained, gained, isPressed: use?.isPressed === true };
+  const own = {
+    ...parts,
+    evictable: parts.evictable - gained,
+    gained,
+    isUnderPressure: use?.isUnderPressure === true,
+  };
   // A shard that has not reported may be using all of its share.
   if (!uses.has(group))
     own.kept = inputs.shares.filter((share) => share.group === group).map(d.shareOf)[0] ?? 0;
@@ -390,8 +395,8 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
     ({ kept }) => kept * HEADROOM_RATIO,
     ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
     // More data may arrive than expected.
-    ({ isPressed, strays, comingKept, comingEvictable }) =>
-      floor + (isPressed && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
+    ({ isUnderPressure, strays, comingKept, comingEvictable }) =>
+      floor + (isUnderPressure && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
     ({ gained }) => gained,
   ];

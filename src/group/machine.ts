@@ -7,7 +7,7 @@ import type {
   Budget,
   ChangeFeed,
   ColdTier,
-  DatabaseFigures,
+  DatabaseStats,
   EvictionPolicy,
   Evictor,
   Item,
@@ -23,7 +23,7 @@ import type {
 } from '../kv/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 
-export interface MachineFigures {
+export interface MachineStats {
   readonly items: number;
   /** Bytes of keys and values in memory. */
   readonly bytes: number;
@@ -77,9 +77,9 @@ export interface Machine extends StateMachine {
   /** Returns the log time in milliseconds at which the next item expires, or Infinity if no item has a TTL. */
   nextDueMs(): number;
   /** Returns statistics for metrics. Absent if the state machine stores no items. */
-  figures?(): MachineFigures;
+  figures?(): MachineStats;
   /** Returns statistics for each non-empty database, for INFO. Absent if the state machine stores no items. */
-  databaseFigures?(): readonly DatabaseFigures[];
+  databaseStats?(): readonly DatabaseStats[];
   /** Returns the state hash after this entry, or null if that hash was never recorded or has been discarded. */
   hashAt?(index: LogIndex): string | null;
   /** Returns the recorded hashes up to this index, oldest first, each encoded as u64 index | u64 hash. */

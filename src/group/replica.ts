@@ -51,7 +51,7 @@ import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { ExpiryReaper, Redelivery, RuleUpkeep } from './writes/upkeep.js';
+import { ExpiryReaper, Redelivery, RuleMaintenance } from './writes/maintenance.js';
 import { WriteAdmission } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
@@ -141,7 +141,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly applier: EntryApplier;
   private readonly applyBatching: ApplyBatching;
   private readonly reaper: ExpiryReaper;
-  private readonly ruleUpkeep: RuleUpkeep;
+  private readonly ruleMaintenance: RuleMaintenance;
   private readonly redelivery: Redelivery;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
@@ -204,7 +204,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
     );
-    this.ruleUpkeep = new RuleUpkeep(this, host.metrics.evictedByRules, (command, sink) =>
+    this.ruleMaintenance = new RuleMaintenance(this, host.metrics.evictedByRules, (command, sink) =>
       this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
     );
     this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
@@ -295,7 +295,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.reads.hasAny ||
       this.applier.hasEntries ||
       this.reaper.isBusy ||
-      this.ruleUpkeep.isBusy ||
+      this.ruleMaintenance.isBusy ||
       this.redelivery.isBusy ||
       this.admission.isBusy ||
       this.locks.isBusy ||
@@ -441,7 +441,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (this.raft.role === 'leader') {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
       this.reaper.poll();
-      this.ruleUpkeep.tick();
+      this.ruleMaintenance.tick();
       this.redelivery.tick(nowMs);
       this.admission.tick();
       this.locks.tick(nowMs);
@@ -502,7 +502,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (this.stopped || this.mayDelayApply) return false;
     try {
       const hasMore = this.applier.run(untilMonoMs);
-      this.ruleUpkeep.poll();
+      this.ruleMaintenance.poll();
       this.locks.poll();
       return hasMore;
     } catch (error) {
@@ -627,7 +627,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), logMonoMs(host.clock));
     this.replicationLag.clear();
     this.reaper.restart();
-    this.ruleUpkeep.restart();
+    this.ruleMaintenance.restart();
     this.redelivery.restart();
     this.writes.resetHold();
     this.admission.restart();

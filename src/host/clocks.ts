@@ -104,7 +104,7 @@ export class ClockOffsets {
   }
 
   /** Whether a peer's clock is wrong. */
-  isPeerWrong(node: NodeId, ownWallMs: WallMs, monoMs: MonoMs): boolean {
+  isPeerClockWrong(node: NodeId, ownWallMs: WallMs, monoMs: MonoMs): boolean {
     const median = this.medianMs(ownWallMs, monoMs);
     const peer = this.peers.get(node);
     if (median === null || peer === undefined || isSilent(peer, monoMs)) return false;

@@ -62,7 +62,7 @@ export class DiskStall {
     if (!this.isLogged) return;
     this.isLogged = false;
     this.deps.logger.warn('the stalled log write has completed', {
-      stoodMs: this.deps.nowMs() - this.sinceMs,
+      stalledMs: this.deps.nowMs() - this.sinceMs,
     });
   }
 
@@ -72,7 +72,7 @@ export class DiskStall {
     if (!this.isStalled || this.isLogged) return;
     this.isLogged = true;
     this.deps.logger.error('a log write is stalled; giving up leadership of all groups', {
-      stoodMs: this.deps.nowMs() - this.sinceMs,
+      stalledMs: this.deps.nowMs() - this.sinceMs,
     });
   }
 

@@ -329,7 +329,7 @@ export class Host implements ReplicaHost {
     return (
       !this.options.isStopping(node) &&
       this.quiescence.liveness.isUpFor(node, upForMs, this.clock.monoMs()) &&
-      !this.clockOffsets.isPeerWrong(node, this.clock.wallMs(), this.clock.monoMs()) &&
+      !this.clockOffsets.isPeerClockWrong(node, this.clock.wallMs(), this.clock.monoMs()) &&
       !this.diskStatus.isPeerShort(node)
     );
   }

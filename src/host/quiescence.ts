@@ -94,7 +94,7 @@ export class HostQuiescence {
   private loseLeaders(node: NodeId): void {
     for (const replica of this.deps.replicas.values()) {
       if (replica.raft.role === 'follower' && replica.leaderNode === node)
-        replica.raft.loseLeader(patienceTicks(replica));
+        replica.raft.loseLeader(timeoutTicks(replica));
     }
   }
 
@@ -135,7 +135,7 @@ const CAMPAIGN_INTERVAL_TICKS = 4;
  * Returns how long a follower waits to campaign after its leader's process has exited. The voters campaign one at a
  * time, in an order that varies by group, so that leadership is spread across the remaining nodes.
  */
-function patienceTicks({ id, group, raft, configuration }: Replica): number {
+function timeoutTicks({ id, group, raft, configuration }: Replica): number {
   const others = configuration.voters.filter((voter) => voter !== raft.leader);
   // `others` is empty if the leader was the only voter. No other replica can lead such a group.
   const place = others.length === 0 ? 0 : (Math.max(0, others.indexOf(id)) + group) % others.length;

@@ -7,7 +7,7 @@ import type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
-import type { DatabaseFigures } from './state/databases.js';
+import type { DatabaseStats } from './state/databases.js';
 import type { SessionPops } from './state/unsettled-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardLimits } from './state/shard-state.js';
@@ -54,7 +54,7 @@ export type ReadStatus = 'done' | 'needs_time' | 'paused';
  * Counts for metrics. `items` covers both tiers. `bytes` and `coldBytes` are the size of the keys and values in each
  * tier.
  */
-export type KvFigures = Readonly<
+export type KvStats = Readonly<
   Record<'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates', number>
 >;
 
@@ -66,9 +66,9 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly requestMemoryBytes: number;
   /** The position in its entry of the request that is being applied; -1 outside of any request. */
   readonly runningPosition: number;
-  figures(): KvFigures;
+  figures(): KvStats;
   /** Figures of each database that has items. */
-  databaseFigures(): readonly DatabaseFigures[];
+  databaseStats(): readonly DatabaseStats[];
   /** Items in memory, of all databases, including expired ones that are not reaped yet. */
   readonly itemCount: number;
   /** Total size of those items' keys and values. */

@@ -98,7 +98,7 @@ export {
 } from './sessions.js';
 export type { SessionPops } from './state/unsettled-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
-export { databaseOfCursor, firstCursorOf, type DatabaseFigures } from './state/databases.js';
+export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
 export { SnapshotReader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';
 export { typeNameOf } from './types/value-types.js';

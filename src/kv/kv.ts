@@ -26,7 +26,7 @@ import {
   type VersionRange,
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
-import type { Kv, KvFigures, KvOptions, ReadStatus } from './api.js';
+import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
 import type { ColdTier } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
 import { isWriteOp } from './encoding/command-encoding.js';
@@ -40,7 +40,7 @@ import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-comma
 import { KvError, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
-import type { DatabaseFigures, Databases } from './state/databases.js';
+import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
@@ -494,8 +494,9 @@ class ShardKv implements Kv, LocalState {
   }
 
   private onRules(former: ShardRules): void {
-    const isRankedAnew = this.policyInForce === 'none' && former.evictionPolicy !== this.rules.evictionPolicy;
-    if (isRankedAnew || (this.policy === 'volatile' && former.hasTier !== this.rules.hasTier))
+    const needsNewRanking =
+      this.policyInForce === 'none' && former.evictionPolicy !== this.rules.evictionPolicy;
+    if (needsNewRanking || (this.policy === 'volatile' && former.hasTier !== this.rules.hasTier))
       this.setEviction(this.policy, this.evictionSeed);
   }
 
@@ -523,14 +524,14 @@ class ShardKv implements Kv, LocalState {
     else state.evictor ??= createEvictor(policy, state.databases.inMemory, this.evictionSeed, mayEvict);
   }
 
-  figures(): KvFigures {
+  figures(): KvStats {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
     const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
     const items = itemCount - this.state.handOver.strays.keyCount;
     return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates };
   }
 
-  databaseFigures(): readonly DatabaseFigures[] {
+  databaseStats(): readonly DatabaseStats[] {
     const { databases, handOver } = this.state;
     return databases.figures().flatMap((each) => {
       const items = each.items - handOver.strays.keysIn(each.database);

@@ -63,7 +63,7 @@ import { Gossip, LeaderHintCache } from './cluster/gossip.js';
 import { logLostHistory, MetaClient } from './cluster/meta-client.js';
 import { LoadHistory, LogStatistics } from './monitor/load-history.js';
 import { NodeCalls } from './cluster/node-calls.js';
-import { PeerBook } from './cluster/peer-book.js';
+import { PeerRegistry } from './cluster/peer-registry.js';
 import { giveUpMembership, NodeRegistration } from './cluster/registration.js';
 import { SeedNodes } from './cluster/seed-nodes.js';
 import { createServedGroups, type ServedGroups } from './cluster/served-groups.js';
@@ -148,7 +148,7 @@ export class ClusterNode {
   readonly calls: NodeCalls;
   readonly meta: MetaClient;
   readonly users: UserAdministration;
-  readonly book: PeerBook;
+  readonly book: PeerRegistry;
   readonly served: ServedGroups;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
@@ -207,7 +207,10 @@ export class ClusterNode {
     // ---- what this node knows about other nodes
     const liveness = new MemberLiveness({ nodeId, host, view, clock });
     const unheard = (): NodeId[] => liveness.unheard();
-    const book = (this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers));
+    const book = (this.book = new PeerRegistry(
+      { node: nodeId, bootNumber, addresses: self.addresses },
+      peers,
+    ));
     this.gossip = new Gossip({
       nodeId,
       bootNumber,

@@ -198,8 +198,8 @@ class Following {
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
         // READ_ONLY isn't reported here, because the next attempt finds out why the token is no longer valid.
-        const isNews = error.message !== lastFailure || this.mirror.applied !== null;
-        if (error.code !== 'READ_ONLY' && isNews) note(`${error.message}; retrying`);
+        const isUpdate = error.message !== lastFailure || this.mirror.applied !== null;
+        if (error.code !== 'READ_ONLY' && isUpdate) note(`${error.message}; retrying`);
         lastFailure = error.message;
         this.position = this.mirror.applied?.position ?? this.position;
         this.mirror.applied = null;

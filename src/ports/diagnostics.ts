@@ -3,7 +3,7 @@ import type { ComponentLevel, TracedCommands } from './generated/control.js';
 import type { LogComponent, LogLevel } from './logger.js';
 
 /** Process statistics from the operating system and the JavaScript engine, for monitoring. */
-export interface ProcessFigures {
+export interface ProcessStats {
   readonly processId: number;
   /** Name, version and architecture, such as `Linux 6.1.0 x86_64`. */
   readonly operatingSystem: string;
@@ -19,7 +19,7 @@ export interface ProcessFigures {
   readonly machineMemoryBytes: number;
 }
 
-export type ReadProcess = () => ProcessFigures;
+export type ReadProcess = () => ProcessStats;
 
 // An embedded node has neither `LogControl` nor `Diagnostics`.
 

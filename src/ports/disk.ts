@@ -138,7 +138,7 @@ export interface ColdSpace {
   /** Deletes all records in the background. The space must not be used again. */
   drop(): void;
   /** Reports that a record isn't the one that the caller last wrote. Throws, and the node exits. */
-  reportDamage(what: string): never;
+  reportCorruption(what: string): never;
 }
 
 /** The cold tier store that all of a node's shards share. */

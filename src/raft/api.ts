@@ -108,10 +108,10 @@ export interface Raft {
   wake(isLeaderLost: boolean): void;
   /**
    * Reports that the leader's process has exited. A follower then grants votes immediately, and campaigns after
-   * `patienceTicks` unless another replica campaigns first. A false report is safe: at worst a live leader loses its
+   * `timeoutTicks` unless another replica campaigns first. A false report is safe: at worst a live leader loses its
    * leadership, and only if a majority received the same false report.
    */
-  loseLeader(patienceTicks: number): void;
+  loseLeader(timeoutTicks: number): void;
 
   hasReady(): boolean;
   /** Returns the next batch of work for the host. Call this only if `hasReady()` is true. */

@@ -39,15 +39,15 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
 
 /**
  * Handles a report that the leader's process has exited. A follower then grants votes immediately, and campaigns after
- * `patienceTicks` unless another replica campaigns first. This only shortens the wait for the leader. Lease promises
+ * `timeoutTicks` unless another replica campaigns first. This only shortens the wait for the leader. Lease promises
  * still hold, and the election itself is unchanged.
  */
-export function loseLeader(state: RaftState, patienceTicks: number): void {
-  assert(patienceTicks > 0, `patienceTicks must be positive, got ${patienceTicks}`);
+export function loseLeader(state: RaftState, timeoutTicks: number): void {
+  assert(timeoutTicks > 0, `timeoutTicks must be positive, got ${timeoutTicks}`);
   if (state.role !== 'follower' || state.leader === 0) return;
   becomeFollower(state, state.term, 0);
   state.electionElapsed = 0;
-  state.electionTimeout = patienceTicks;
+  state.electionTimeout = timeoutTicks;
 }
 
 function becomePrecandidate(state: RaftState): void {

@@ -195,8 +195,8 @@ class RaftReplica implements Raft {
     wake(this.state, isLeaderLost);
   }
 
-  loseLeader(patienceTicks: number): void {
-    loseLeader(this.state, patienceTicks);
+  loseLeader(timeoutTicks: number): void {
+    loseLeader(this.state, timeoutTicks);
   }
 
   hasReady(): boolean {

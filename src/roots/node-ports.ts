@@ -27,7 +27,7 @@ import {
   openFilesPlan,
   openTokenSource,
   passwordHasher,
-  readProcessFigures,
+  readProcessStats,
   type RequestLog,
   SocketAllowLists,
   SocketAuthenticator,
@@ -178,7 +178,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
             ...settings.audit,
             folder: settings.audit.directory || `${settings.data}/audit`,
           }),
-    readProcess: readProcessFigures,
+    readProcess: readProcessStats,
     ...(tracing.endpoint === '' && deps.requestLog === undefined
       ? {}
       : {

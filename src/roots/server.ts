@@ -134,7 +134,7 @@ function runNode(
   const end = createFatal(logger);
   const fatal: Fatal = (reason, message, cause) => {
     if (reason === 'removed' || (QuorateError.is(cause) && cause.code === 'NODE_REMOVED'))
-      supervised?.channel.tellRemoved();
+      supervised?.channel.reportRemoved();
     end(reason, message, cause);
   };
   endOnUncaught(fatal);

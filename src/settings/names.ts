@@ -25,30 +25,30 @@ export interface SettingDescription {
   /** Name of the flag's argument in `--help`. */
   readonly argument: string;
   /** Everyday settings come first in `--help`, the others under "Tuning". */
-  readonly everyday: boolean;
+  readonly isCommon: boolean;
 }
 
-function everyday(kind: SettingKind, argument: string, help: string): SettingDescription {
-  return { kind, argument, help, everyday: true };
+function isCommon(kind: SettingKind, argument: string, help: string): SettingDescription {
+  return { kind, argument, help, isCommon: true };
 }
 
 function tuning(kind: SettingKind, argument: string, help: string): SettingDescription {
-  return { kind, argument, help, everyday: false };
+  return { kind, argument, help, isCommon: false };
 }
 
 /** The variable that holds a join token. It is deliberately not a setting, so that it is never logged or stored. */
 export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
 
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
-  data: everyday('text', 'DIR', "data directory, which contains the node's identity, settings and data"),
-  storage: everyday(
+  data: isCommon('text', 'DIR', "data directory, which contains the node's identity, settings and data"),
+  storage: isCommon(
     'text',
     'WHERE',
     'disk, or memory for tests and throwaway caches; with memory there is no data directory, and data is lost if most nodes restart',
   ),
-  grpc: everyday('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
-  peer: everyday('text', 'HOST:PORT', 'address for traffic between nodes (default: the gRPC port + 50)'),
-  resp: everyday(
+  grpc: isCommon('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
+  peer: isCommon('text', 'HOST:PORT', 'address for traffic between nodes (default: the gRPC port + 50)'),
+  resp: isCommon(
     'listeners',
     'LISTENER',
     'Redis listener as HOST:PORT; can be repeated. Options follow after commas: routing=moved to redirect like Redis Cluster, ' +
@@ -56,12 +56,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
       'advertise=HOST:PORT to set the address that clients use, and tls=off to disable TLS ' +
       '(default: the gRPC port - 221)',
   ),
-  http: everyday(
+  http: isCommon(
     'text',
     'HOST:PORT',
     'address for the console, the HTTP API, health checks and metrics (default: the gRPC port + 100)',
   ),
-  httpApi: everyday(
+  httpApi: isCommon(
     'text',
     'MODE',
     'who can use the console and the HTTP API: local (this machine only), on (any machine) or off',
@@ -71,70 +71,70 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'NAMES',
     "additional host names for the console, the HTTP API and /metrics, such as a reverse proxy's: NAME[:PORT],...",
   ),
-  processes: everyday(
+  processes: isCommon(
     'text',
     'auto|COUNT',
     "number of processes, which share this server's addresses, data directory and memory; auto means one per CPU core",
   ),
-  processPorts: everyday(
+  processPorts: isCommon(
     'integer',
     'PORT',
     'with several processes: start of the port range that they use individually, ten ports per process (default: the gRPC port + 10000)',
   ),
-  advertiseHost: everyday(
+  advertiseHost: isCommon(
     'text',
     'HOST',
     'host that clients and other nodes use to reach this node (default: the listening host)',
   ),
-  join: everyday('list', 'HOST:PORT,…', 'gRPC addresses of nodes in the cluster to join'),
-  joinTokenFile: everyday(
+  join: isCommon('list', 'HOST:PORT,…', 'gRPC addresses of nodes in the cluster to join'),
+  joinTokenFile: isCommon(
     'text',
     'FILE',
     'file with a token from `quorate join-token`, needed to join or create a cluster beyond 127.0.0.1 without TLS; or set QUORATE_JOIN_TOKEN to the token',
   ),
-  single: everyday('boolean', 'true|false', 'create a single-node cluster, without running `quorate init`'),
-  shards: everyday('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
-  replicas: everyday('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),
-  label: everyday(
+  single: isCommon('boolean', 'true|false', 'create a single-node cluster, without running `quorate init`'),
+  shards: isCommon('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
+  replicas: isCommon('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),
+  label: isCommon(
     'list',
     'NAME=VALUE,…',
     "this node's failure domains, widest first, such as zone=a,host=h1; a shard's replicas are spread across domains",
   ),
-  weight: everyday(
+  weight: isCommon(
     'number',
     'NUMBER',
     "this node's share of the replicas relative to other nodes, such as 0.5 or 2",
   ),
-  insecure: everyday(
+  insecure: isCommon(
     'boolean',
     'true|false',
     'allow connections from other machines without users or without TLS',
   ),
-  reads: everyday(
+  reads: isCommon(
     'text',
     'MODE',
     'how leaders confirm reads: quorum, or lease, which relies on bounded clock drift; must be the same on all nodes',
   ),
-  logLevel: everyday('text', 'LEVEL', 'debug, info, warn or error'),
-  logFormat: everyday('text', 'FORMAT', 'json, text, or auto (text on a terminal, otherwise json)'),
-  logKeys: everyday(
+  logLevel: isCommon('text', 'LEVEL', 'debug, info, warn or error'),
+  logFormat: isCommon('text', 'FORMAT', 'json, text, or auto (text on a terminal, otherwise json)'),
+  logKeys: isCommon(
     'text',
     'MODE',
     'how keys appear in the log: hide, prefix (up to the first colon) or show',
   ),
-  'tls.cert': everyday(
+  'tls.cert': isCommon(
     'text',
     'FILE',
     "this node's PEM certificate; setting it enables TLS on all listeners",
   ),
-  'tls.key': everyday('text', 'FILE', 'private key for tls.cert'),
-  'tls.ca': everyday('text', 'FILE', 'certificate of the CA that issued the node and client certificates'),
-  'tls.mode': everyday(
+  'tls.key': isCommon('text', 'FILE', 'private key for tls.cert'),
+  'tls.ca': isCommon('text', 'FILE', 'certificate of the CA that issued the node and client certificates'),
+  'tls.mode': isCommon(
     'text',
     'MODE',
     'required, optional (also accept connections without TLS, while migrating a cluster) or off',
   ),
-  'tls.clientAuth': everyday(
+  'tls.clientAuth': isCommon(
     'text',
     'MODE',
     'whether clients must present a certificate: none, request or require; other nodes always must',
@@ -146,7 +146,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   ),
   'tls.http': tuning('text', 'TLS', 'TLS override for the HTTP listener, such as off'),
   'tls.peer': tuning('text', 'TLS', 'TLS override for connections between nodes'),
-  'auth.adminPasswordFile': everyday(
+  'auth.adminPasswordFile': isCommon(
     'text',
     'FILE',
     'make a new cluster require logins, starting with the user admin and the password in this file',
@@ -163,7 +163,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   ),
   'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which an audit trail file is rotated'),
   'audit.filesKept': tuning('integer', 'COUNT', 'number of rotated audit files to keep for each kind'),
-  'tracing.endpoint': everyday(
+  'tracing.endpoint': isCommon(
     'text',
     'URL',
     'OpenTelemetry collector that receives traces with OTLP over HTTP, such as http://collector:4318',
@@ -232,12 +232,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'BYTES',
     'rate limit for sending checkpoints to other nodes, and for receiving them',
   ),
-  'memory.max': everyday(
+  'memory.max': isCommon(
     'text',
     'SIZE',
     "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a sixth with --storage memory)",
   ),
-  'memory.maxItems': everyday('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
+  'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed; 0 keeps no changes"),
   'feed.eventsMax': tuning('integer', 'COUNT', "maximum number of changes in each shard's change feed"),
   'disk.reserveRatio': tuning(

@@ -98,7 +98,7 @@ export class BufferedColdStore implements ColdStore {
       put: (id, bytes) => this.change(space, id, this.withCrc(space, id, bytes)),
       delete: (id) => this.change(space, id, null),
       drop: () => this.drop(space),
-      reportDamage: (what) => this.failRead(damaged(what)),
+      reportCorruption: (what) => this.failRead(damaged(what)),
     };
   }
 

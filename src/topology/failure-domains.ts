@@ -281,8 +281,8 @@ function placesIn(
   if (count === 0) return { least: 0, most: 0 };
   const highestCost = all[count - 1] as number;
   const most = own.filter((cost) => cost <= highestCost).length;
-  const hasRivals = all[count] === highestCost;
-  return { least: hasRivals ? own.filter((cost) => cost < highestCost).length : most, most };
+  const hasTies = all[count] === highestCost;
+  return { least: hasTies ? own.filter((cost) => cost < highestCost).length : most, most };
 }
 
 /**

@@ -30,7 +30,7 @@ Under a checked load, two nodes join, one is removed, and a shard is moved. The 
 Exit codes: 0 nothing was lost, repeated or read stale; 1 otherwise; 2 usage.`;
 
 /** The wait after a change, because checkpoints and compactions continue after the plans finish. */
-const CALM_MS = 5_000;
+const STABLE_MEMBERSHIP_MS = 5_000;
 const QUIET_MS = 10_000;
 const COUNTERS = 400;
 const VALUE_BYTES = 32 * 1024;
@@ -119,14 +119,14 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
   const also = options['no-kills'] ? '' : ', coordinator killed';
   /** What a change is compared with: the same load on the same nodes, just before it. */
   const quiet = async (nodes: number): Promise<void> => {
-    await sleep(CALM_MS);
+    await sleep(STABLE_MEMBERSHIP_MS);
     await stretches.measureQuiet(`quiet, ${nodes} nodes`, () => sleep(QUIET_MS));
     if (options['no-kills']) return;
     await stretches.measure('coordinator killed, nothing else', async () => {
       await killCoordinator(cluster, await cluster.look());
       await sleep(QUIET_MS);
     });
-    await sleep(CALM_MS);
+    await sleep(STABLE_MEMBERSHIP_MS);
   };
   if (does('join')) {
     await quiet(3);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { availableParallelism, machine, release, totalmem, type } from 'node:os';
 import { posix } from 'node:path';
-import type { ProcessFigures } from '../../ports/index.js';
+import type { ProcessStats } from '../../ports/index.js';
 
 const ROOT = '/sys/fs/cgroup';
 
@@ -62,7 +62,7 @@ const MICROSECONDS_A_SECOND = 1e6;
 const BYTES_A_KIB = 1024;
 
 /** Reads the process statistics that INFO shows: CPU time and memory. */
-export function readProcessFigures(): ProcessFigures {
+export function readProcessStats(): ProcessStats {
   const { rss, heapUsed, external } = process.memoryUsage();
   const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
   return {

@@ -58,7 +58,7 @@ export class SupervisorChannel {
   }
 
   /** Call this when the process is about to exit because its node was removed. */
-  tellRemoved(): void {
+  reportRemoved(): void {
     process.once('exit', () => (process.exitCode = REMOVED_EXIT_CODE));
   }
 

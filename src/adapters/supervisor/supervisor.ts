@@ -171,7 +171,7 @@ export class Supervisor {
     const { slots, deps } = this;
     // One process serves `/readyz` for the whole server, so none reports ready until all have caught up.
     if (slots.every(({ wasReady }) => wasReady))
-      for (const { running } of slots) if (running?.state === 'ready') running.tellServerReady();
+      for (const { running } of slots) if (running?.state === 'ready') running.notifyServerReady();
     if (slots.length === 0 || (this.phase === 'stopping' && slots.every(({ running }) => running === null))) {
       deps.onEnded(this.exitCode);
     } else if (
@@ -209,7 +209,7 @@ export interface SupervisedProcess {
   /** `listener` is an index into `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
   /** Notifies the process that all of the server's processes have been ready. */
-  tellServerReady(): void;
+  notifyServerReady(): void;
   signal(signal: NodeJS.Signals): void;
 }
 
@@ -266,7 +266,7 @@ export class ForkedProcess implements SupervisedProcess {
     });
   }
 
-  tellServerReady(): void {
+  notifyServerReady(): void {
     this.child.send({ isServerReady: true } satisfies ToProcess, () => undefined);
   }
 

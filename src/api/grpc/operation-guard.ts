@@ -2,7 +2,7 @@
  * Checks the operations of one authenticated gRPC client, first against its permissions and then against its quotas.
  * Also records them in the audit trail.
  */
-import type { AccessControl, Act, AuditEvent, Login } from '../../access/index.js';
+import type { AccessControl, Action, AuditEvent, Login } from '../../access/index.js';
 import {
   decodeUtf8,
   EMPTY_BYTES,
@@ -154,7 +154,7 @@ export class OperationGuard {
   }
 
   /** Checks an action that has no keys. */
-  checkAct(request: Correlated, action: Act): Refusal | null {
+  checkAction(request: Correlated, action: Action): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked || permissions.grantsFor(action).length > 0) return null;
     return this.deny(request, action, EMPTY_BYTES, 'this cluster');
@@ -162,10 +162,10 @@ export class OperationGuard {
 
   checkDatabase(request: Correlated, database: number): Refusal | null {
     if (database === 0) return null;
-    return database < DATABASE_COUNT ? this.checkAct(request, commandNamed('select')) : NO_SUCH_DATABASE;
+    return database < DATABASE_COUNT ? this.checkAction(request, commandNamed('select')) : NO_SUCH_DATABASE;
   }
 
-  checkPrefix(request: Correlated, action: Act, uses: number, prefix: Uint8Array): Refusal | null {
+  checkPrefix(request: Correlated, action: Action, uses: number, prefix: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked) return null;
     const grants = permissions.grantsFor(action);
@@ -201,15 +201,15 @@ export class OperationGuard {
     return this.eventOf(request, PERMISSIONS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
   }
 
-  samplePrefix(request: Correlated, action: Act, prefix: Uint8Array): AuditEvent | null {
+  samplePrefix(request: Correlated, action: Action, prefix: Uint8Array): AuditEvent | null {
     return this.isSampled(prefix, 0, prefix.length, true) ? this.eventOf(request, action, prefix) : null;
   }
 
-  sampleKey(request: Correlated, action: Act, key: Uint8Array): AuditEvent | null {
+  sampleKey(request: Correlated, action: Action, key: Uint8Array): AuditEvent | null {
     return this.isSampled(key, 0, key.length) ? this.eventOf(request, action, key) : null;
   }
 
-  eventOf(request: Correlated, action: Act, key: Uint8Array): AuditEvent {
+  eventOf(request: Correlated, action: Action, key: Uint8Array): AuditEvent {
     const { principal, client } = this.login;
     return {
       user: principal.name,
@@ -229,13 +229,13 @@ export class OperationGuard {
     return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd, isPrefix);
   }
 
-  private deny(request: Correlated, action: Act, key: Uint8Array, what: string): Refusal {
+  private deny(request: Correlated, action: Action, key: Uint8Array, what: string): Refusal {
     this.recordDenial(request, action, key);
     const message = `user ${this.login.principal.name} has no permission to run '${action.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
   }
 
-  private recordDenial(request: Correlated, action: Act, key: Uint8Array): void {
+  private recordDenial(request: Correlated, action: Action, key: Uint8Array): void {
     const { access, login } = this;
     const { name: user, permissions } = login.principal;
     access.refusals.permission.inc();

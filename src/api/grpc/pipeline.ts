@@ -299,11 +299,11 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const span = (this.span = this.beginSpan());
     this.knownId = '';
     const call =
-      reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this, this.isRoutedAlike) : null;
+      reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this, this.hasSameRoute) : null;
     const ofShard =
       call ??
       (isShardKind(reader.kind)
-        ? new ShardOperation(reader.kind, deps, this.guard, this, this.isRoutedAlike)
+        ? new ShardOperation(reader.kind, deps, this.guard, this, this.hasSameRoute)
         : null);
     const refusal =
       this.refusal ??
@@ -371,7 +371,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /** Whether this node's map can determine if the operation's keys are in one shard. If not, the shard decides. */
-  private get isRoutedAlike(): boolean {
+  private get hasSameRoute(): boolean {
     const { shard, isResolve, header } = this.reader;
     const { version, routingVersion } = this.deps.directory.map();
     const isSameRouting = header.mapVersion >= routingVersion && header.mapVersion <= version;

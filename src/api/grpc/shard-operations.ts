@@ -2,7 +2,7 @@
  * The pipelined operations that involve more than one key: transactions, scans and clears. This file validates them,
  * encodes their commands, and converts their results into client messages.
  */
-import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
+import { ACTIONS, KeyUse, type AuditEvent } from '../../access/index.js';
 import {
   ByteReader,
   ByteWriter,
@@ -250,7 +250,7 @@ export class ShardOperation {
     if (!this.isOnAllKeys) this.slot = deps.gateway.placements.slotOf(database, routedBy);
     const denial =
       this.guard.checkDatabase(this.request, database) ??
-      (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
+      (isPrivileged ? (guard.ended ?? guard.checkAction(this.request, ACTIONS.changeSettings)) : null) ??
       (renameFrom.length > 0 ? this.checkRenamed(renameFrom, nowMs) : null) ??
       (stagingKey.length > 0 ? this.checkRenamed(stagingKey, nowMs) : null);
     if (denial !== null) return denial;

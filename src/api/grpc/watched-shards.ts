@@ -167,11 +167,11 @@ export class WatchedShards {
     const returned = isAtEnd ? shard.probeAtEnd(probe, result.prepared) : 0;
     const resync = status === ChangesStatus.resync || shard.hasGap;
     const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
-    const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || returned !== 0;
+    const isUpdate = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || returned !== 0;
     shard.position = position;
     shard.handOver = handOver;
     shard.hasGap = false;
-    if (isNews)
+    if (isUpdate)
       this.addMessage(shard, {
         events: changes.map((change) => this.eventOf(change)),
         resync,

@@ -361,7 +361,8 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
     this.guard.beginChecks();
     let refusal =
-      this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, commandNamed('select')) : null);
+      this.guard.ended ??
+      (allDatabases === true ? this.guard.checkAction(this, commandNamed('select')) : null);
     for (const prefix of prefixes)
       refusal ??= this.guard.checkPrefix(this, commandNamed('get'), KeyUse.read, prefix);
     for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);

@@ -1,5 +1,5 @@
 /** The dependencies that a node provides to the HTTP API. */
-import type { Act, Login } from '../../access/index.js';
+import type { Action, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { BackupAdapters, Tar } from '../../operations/backup.js';
 import type {
@@ -27,7 +27,7 @@ export interface ApiSession {
   /** Returns a handler for control calls to the given node, where 0 means this node. */
   control(node: NodeId): ControlHandler;
   /** Returns null if the user has the permission and is within quota. */
-  check(action: Act): ControlFailure | null;
+  check(action: Action): ControlFailure | null;
 }
 
 export interface ApiExposure {
@@ -80,10 +80,10 @@ export interface HttpApiDeps {
     done: (session: ApiSession | ControlFailure) => void,
   ): void;
   /** Returns the permission that a control call requires, or null if the call isn't for administrators. */
-  rightFor<M extends ControlMethod>(
+  permissionFor<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
-  ): { readonly action: Act; readonly isChange: boolean } | null;
+  ): { readonly action: Action; readonly isChange: boolean } | null;
   /** Returns a handler that calls the given node on behalf of this node, without any permission checks. */
   controlAt(node: NodeId): ControlHandler;
   /** Until the node joins a cluster, its ID is 0 and there are no members. */

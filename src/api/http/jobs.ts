@@ -3,7 +3,7 @@
  * access only the cluster, with the caller's permissions, and its own request and response bodies. The jobs themselves
  * are in data-jobs.ts.
  */
-import type { Act } from '../../access/index.js';
+import type { Action } from '../../access/index.js';
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
 import type {
   ClientStream,
@@ -25,7 +25,7 @@ export interface JobKind {
   /**
    * Checked up front, so that only authorized users can tie up the node. Each of the job's calls is checked as well.
    */
-  readonly permissions: readonly Act[];
+  readonly permissions: readonly Action[];
   readonly movesData: boolean;
   /** Null if the response is JSON. */
   readonly file: DownloadedFile | null;

@@ -3,7 +3,7 @@
  * promise chain, so that a broken invariant in a handler crashes the node, as it does for other protocols, instead of
  * looking like a failed request.
  */
-import type { Act } from '../../access/index.js';
+import type { Action } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
 import {
   decodeMapMessage,
@@ -26,7 +26,7 @@ import type { RouteCall } from './route.js';
 export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
 
 /** Throws unless the user has the permission and is within quota. */
-export function demand(session: ApiSession, action: Act): void {
+export function demand(session: ApiSession, action: Action): void {
   const failure = session.check(action);
   if (failure !== null) throw new QuorateError(failure.code, failure.message);
 }

@@ -67,7 +67,7 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   reset(): void {
     this.logOut();
-    this.take(this.deps.access.logInUnasked(this));
+    this.take(this.deps.access.logInWithoutCredentials(this));
   }
 
   logIn(credentials: Credentials, done: (error: string) => void): void {
@@ -149,7 +149,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     this.owner.expel();
   }
 
-  onRightsChanged(): void {
+  onPermissionsChanged(): void {
     const { client } = this.owner;
     const permissions = client.user?.permissions ?? null;
     if ((permissions?.text ?? '') === this.permissionsText) return;
@@ -190,7 +190,7 @@ export class ClientAccess implements Client, ConnectionLogin {
       client.user = outcome.principal;
     }
     if (client.isClosed) this.logOut();
-    else this.onRightsChanged();
+    else this.onPermissionsChanged();
   }
 
   private logOut(): void {

@@ -4,7 +4,7 @@
  */
 import type { Permissions, UserChange } from '../../access/index.js';
 import type { QuorateError, WallMs } from '../../base/index.js';
-import type { Advice, ProcessFigures, SlowCommandInfo } from '../../ports/index.js';
+import type { Advice, ProcessStats, SlowCommandInfo } from '../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
 export interface InfoSection {
@@ -53,7 +53,7 @@ export interface NodeFacts {
   readonly nodeId: number;
   readonly clusterId: string;
   readonly uptimeSeconds: number;
-  readonly processFigures: ProcessFigures;
+  readonly processStats: ProcessStats;
   readonly memory: MemoryFacts;
   readonly checkpoints: CheckpointFacts;
   /** True if the node writes nothing to disk. Default: false. */

@@ -114,7 +114,7 @@ export class ServerStatistics {
 
 const MICROSECONDS_A_SECOND = 1e6;
 
-/** The upper bounds of the buckets in `CommandFigures.counts`. One extra bucket counts everything slower. */
+/** The upper bounds of the buckets in `CommandStats.counts`. One extra bucket counts everything slower. */
 export const BOUNDS_MICROS: readonly number[] = LATENCY_BUCKETS_SECONDS.map((seconds) =>
   Math.round(seconds * MICROSECONDS_A_SECOND),
 );
@@ -131,7 +131,7 @@ export interface CommandCounters {
   totalsOfCommand(row: number): OperationTotals | null;
 }
 
-export interface CommandFigures {
+export interface CommandStats {
   readonly name: string;
   /** The number of commands that ran, including those that failed. */
   readonly calls: number;
@@ -151,7 +151,7 @@ export interface CommandFigures {
 class CommandStatistics {
   /** Indexed by table row. */
   private readonly rejections: Float64Array;
-  private baseline = new Map<string, CommandFigures>();
+  private baseline = new Map<string, CommandStats>();
   /** The total number of commands that were rejected before they ran. */
   rejectedCount = 0;
 
@@ -169,7 +169,7 @@ class CommandStatistics {
   }
 
   /** Every command that was sent at least once since the last reset. */
-  all(): CommandFigures[] {
+  all(): CommandStats[] {
     return this.totals()
       .map((total) => subtract(total, this.baseline.get(total.name)))
       .filter(({ calls, rejected }) => calls + rejected > 0);
@@ -179,7 +179,7 @@ class CommandStatistics {
     this.baseline = new Map(this.totals().map((total) => [total.name, total]));
   }
 
-  private totals(): CommandFigures[] {
+  private totals(): CommandStats[] {
     return this.rows.flatMap(({ name }, row) => {
       const totals = this.metrics.totalsOfCommand(row);
       if (totals === null) return [];
@@ -200,7 +200,7 @@ class CommandStatistics {
   }
 }
 
-function subtract(total: CommandFigures, from: CommandFigures | undefined): CommandFigures {
+function subtract(total: CommandStats, from: CommandStats | undefined): CommandStats {
   if (from === undefined) return total;
   return {
     name: total.name,
@@ -215,7 +215,7 @@ function subtract(total: CommandFigures, from: CommandFigures | undefined): Comm
 /**
  * Returns the latency below which the fraction `part` (0 to 1) of the calls completed, interpolated within its bucket.
  */
-export function percentileMicros({ counts }: CommandFigures, part: number): number {
+export function percentileMicros({ counts }: CommandStats, part: number): number {
   const total = counts.reduce((sum, count) => sum + count, 0);
   let left = total * part;
   for (const [at, count] of counts.entries()) {

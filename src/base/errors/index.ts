@@ -189,7 +189,7 @@ export function reasonFromNumber(number: number): ErrorReason {
  * Makes `instanceof` recognize errors of this class that were created by another copy of the SDK. Its ES module and
  * CommonJS builds, or `quorate` and `@quorate/client`, may be loaded side by side. Subclasses aren't affected.
  */
-export function recogniseInAllCopies(
+export function recognizeInAllCopies(
   kind: abstract new (...parameters: never[]) => Error,
   name: string,
 ): void {
@@ -235,4 +235,4 @@ export class QuorateError extends Error {
     return value instanceof QuorateError;
   }
 }
-recogniseInAllCopies(QuorateError, 'QuorateError');
+recognizeInAllCopies(QuorateError, 'QuorateError');

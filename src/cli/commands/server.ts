@@ -37,13 +37,13 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
   withExamples(server, ...EXAMPLES)
     .addHelpText('after', NOTES)
     .optionsGroup('Settings:');
-  for (const name of SETTING_NAMES) if (SETTINGS[name].everyday) server.addOption(optionOf(name));
+  for (const name of SETTING_NAMES) if (SETTINGS[name].isCommon) server.addOption(optionOf(name));
   server.option('--config <FILE>', 'settings file (default: ./quorate.yaml, if it exists)');
   server.option('--print-config', 'print the settings and where each one comes from, then exit');
   server.option('--json', 'with --print-config: print as JSON');
   server.addOption(new Option('--watch-parent').hideHelp());
   server.optionsGroup('Tuning:');
-  for (const name of SETTING_NAMES) if (!SETTINGS[name].everyday) server.addOption(optionOf(name));
+  for (const name of SETTING_NAMES) if (!SETTINGS[name].isCommon) server.addOption(optionOf(name));
   server.action(async (options: Record<string, string | boolean | undefined>) => {
     const flags = flagsFrom(options);
     const configPath = typeof options['config'] === 'string' ? options['config'] : null;

@@ -8,7 +8,7 @@
 import {
   ByteWriter,
   QuorateError,
-  recogniseInAllCopies,
+  recognizeInAllCopies,
   type ErrorReason,
   type GroupId,
 } from '../../base/index.js';
@@ -302,7 +302,7 @@ export class BatchError<T = unknown> extends QuorateError {
     return `BatchError: ${this.message}`;
   }
 }
-recogniseInAllCopies(BatchError, 'BatchError');
+recognizeInAllCopies(BatchError, 'BatchError');
 
 interface FailuresOfReason {
   count: number;

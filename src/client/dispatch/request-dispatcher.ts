@@ -80,7 +80,7 @@ export class RequestDispatcher {
   followsReplacement = true;
   /** Set while a client that doesn't switch clusters can reach only a different cluster. */
   wrongCluster: QuorateError | null = null;
-  private hasToldUnreachable = false;
+  private hasReportedUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
   private readonly reader = new PipelineResponseReader();
   private readonly links: LinkPool;
@@ -489,8 +489,8 @@ export class RequestDispatcher {
 
   private onUnreachable(why: string): void {
     this.isConnected = false;
-    if (this.hasToldUnreachable) return;
-    this.hasToldUnreachable = true;
+    if (this.hasReportedUnreachable) return;
+    this.hasReportedUnreachable = true;
     this.onConnection?.(false, why);
   }
 
@@ -515,7 +515,7 @@ export class RequestDispatcher {
     this.loginRefusal = null;
     const wasConnected = this.isConnected;
     this.isConnected = true;
-    this.hasToldUnreachable = false;
+    this.hasReportedUnreachable = false;
     if (!wasConnected) this.onConnection?.(true, this.watch.address);
     this.onReady?.(null);
     this.onReady = null;

@@ -597,10 +597,10 @@ export class ShardQueues<Stream> {
 
   private findLosingQueues(shardOf: (slot: Slot) => GroupId, placements: KeyPlacements): void {
     this.isMapNew = false;
-    const isPlacedAnew = !placements.hasSlotsOf(this.placements);
+    const hasPlacementChanged = !placements.hasSlotsOf(this.placements);
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const queue = this.queues[this.queueOfSlot[slot] as number] as ShardQueue<Stream>;
-      if (!isPlacedAnew && queue.shard === shardOf(slot)) continue;
+      if (!hasPlacementChanged && queue.shard === shardOf(slot)) continue;
       queue.isLosingKeys = true;
       if (queue.replicaQueue !== null) queue.replicaQueue.isLosingKeys = true;
     }
@@ -614,7 +614,7 @@ export class ShardQueues<Stream> {
     now: MonoMs,
   ): ReadonlySet<ShardQueue<Stream>> {
     const { queues, queueOfSlot, formerShardOfSlot } = this;
-    const isPlacedAnew = !placements.hasSlotsOf(this.placements);
+    const hasPlacementChanged = !placements.hasSlotsOf(this.placements);
     this.formerPlacements = this.placements;
     this.placements = placements;
     const byShard = new Map([[NO_SHARD, queues[0] as ShardQueue<Stream>]]);
@@ -631,7 +631,8 @@ export class ShardQueues<Stream> {
       owners.add(queue);
       queueOfSlot[slot] = queue.index;
       const former = formerShardOfSlot[slot];
-      if (former !== NO_SHARD && (isPlacedAnew || former !== shard)) queue.trialsUntil = now + TRIALS_MS;
+      if (former !== NO_SHARD && (hasPlacementChanged || former !== shard))
+        queue.trialsUntil = now + TRIALS_MS;
       // Without an earlier map, no key counts as moved.
       if (former === NO_SHARD) formerShardOfSlot[slot] = shard;
     }

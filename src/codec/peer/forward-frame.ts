@@ -485,7 +485,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
-//                    | u64 queue bytes | u64 stray bytes | u64 evictable bytes | u8 isPressed)…
+//                    | u64 queue bytes | u64 stray bytes | u64 evictable bytes | u8 isUnderPressure)…
 //   access stats  u32 group | u32 count | u32 word…                        from a leader (kv/eviction/evictor.ts)
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
@@ -510,7 +510,7 @@ export interface MemoryRow {
   readonly strayBytes: number;
   readonly evictableBytes: number;
   /** The shard is out of memory, or is about to be. */
-  readonly isPressed: boolean;
+  readonly isUnderPressure: boolean;
 }
 
 export interface MemoryReport {
@@ -557,7 +557,7 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.queueBytes);
     putSafe(w, row.strayBytes);
     putSafe(w, row.evictableBytes);
-    w.u8(row.isPressed ? 1 : 0);
+    w.u8(row.isUnderPressure ? 1 : 0);
   }
   return w.view();
 }
@@ -615,7 +615,7 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       queueBytes: r.u64(),
       strayBytes: r.u64(),
       evictableBytes: r.u64(),
-      isPressed: r.u8() !== 0,
+      isUnderPressure: r.u8() !== 0,
     });
   }
   return { node, bytesMax, itemsMax, rows };

@@ -396,7 +396,7 @@ const STUCK_MS = 5_000;
 interface Waiting {
   /** The fewest groups that the node has been seen to lead, and since when. */
   fewest: number;
-  fellAtMs: MonoMs;
+  lastDecreaseAtMs: MonoMs;
   /** The time of the last check. One check serves all of a plan's moves. */
   checkedAtMs: MonoMs;
   /**
@@ -434,7 +434,7 @@ class DrainLeaders {
   private isWaiting(state: MetaState, { id, node }: Plan, nowMs: MonoMs): boolean {
     let waiting = this.waiting.get(id);
     if (waiting === undefined) {
-      waiting = { fewest: Infinity, fellAtMs: nowMs, checkedAtMs: -1, isOver: false };
+      waiting = { fewest: Infinity, lastDecreaseAtMs: nowMs, checkedAtMs: -1, isOver: false };
       this.waiting.set(id, waiting);
     }
     if (waiting.isOver || waiting.checkedAtMs === nowMs) return !waiting.isOver;
@@ -442,9 +442,9 @@ class DrainLeaders {
     const left = this.ports.isAlive(node) ? this.countLed(state, node) : 0;
     if (left < waiting.fewest) {
       waiting.fewest = left;
-      waiting.fellAtMs = nowMs;
+      waiting.lastDecreaseAtMs = nowMs;
     }
-    waiting.isOver = left === 0 || nowMs - waiting.fellAtMs >= STUCK_MS;
+    waiting.isOver = left === 0 || nowMs - waiting.lastDecreaseAtMs >= STUCK_MS;
     return !waiting.isOver;
   }
 

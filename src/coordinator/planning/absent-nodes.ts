@@ -47,16 +47,16 @@ export class DeadNodes {
     const { repairAfterMs } = this.ports.settings();
     const sinceMs = this.absent.get(node);
     const waitMs = this.ended.includes(node) && repairAfterMs < Infinity ? 0 : repairAfterMs;
-    return sinceMs !== undefined && nowMs - sinceMs >= waitMs && this.isUnheardByMost(node);
+    return sinceMs !== undefined && nowMs - sinceMs >= waitMs && this.isUnreachableFromMajority(node);
   }
 
   /** How long this coordinator has been unable to reach the node. 0 while most other nodes can reach it. */
   absentForMs(node: NodeId, nowMs: MonoMs): number {
     const sinceMs = this.absent.get(node);
-    return sinceMs !== undefined && this.isUnheardByMost(node) ? nowMs - sinceMs : 0;
+    return sinceMs !== undefined && this.isUnreachableFromMajority(node) ? nowMs - sinceMs : 0;
   }
 
-  private isUnheardByMost(node: NodeId): boolean {
+  private isUnreachableFromMajority(node: NodeId): boolean {
     const cannotReach = this.present.filter((witness) => !this.ports.hears(witness, node)).length;
     return 2 * cannotReach > this.present.length;
   }

@@ -49,7 +49,7 @@ export const BusTopic = {
   // gateway/waiting/ticket-messages.ts
   ticketPark: 26,
   ticketLeave: 27,
-  ticketNews: 28,
+  ticketUpdate: 28,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

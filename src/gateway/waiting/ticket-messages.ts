@@ -3,7 +3,7 @@
  *
  *   ticketPark    u32 ticket | u32 shard | u8 database | u64 rank | u32 count | value argument…
  *   ticketLeave   u32 ticket
- *   ticketNews    u32 ticket | u8 news | u64 rank | u32 index of a key
+ *   ticketUpdate    u32 ticket | u8 news | u64 rank | u32 index of a key
  *
  * The arguments are those of the read `readiness`. A new ticket has rank 0, and gets its rank from the leader.
  */
@@ -15,7 +15,7 @@ import type { BusListener, BusTopic, MessageBus } from '../bus/cluster-bus.js';
  * The numbers are sent on the wire, and must never be reused. After any news except `parked`, the leader no longer
  * holds the ticket.
  */
-export const TicketNews = {
+export const TicketUpdate = {
   parked: 0,
   /** The key has elements available. */
   ready: 1,
@@ -24,7 +24,7 @@ export const TicketNews = {
   /** The node doesn't lead the shard, or can't hold more tickets. */
   refused: 3,
 } as const;
-export type TicketNews = (typeof TicketNews)[keyof typeof TicketNews];
+export type TicketUpdate = (typeof TicketUpdate)[keyof typeof TicketUpdate];
 
 /** A parked ticket is renewed at this interval. */
 export const TICKET_RENEWAL_MS = 5000;

@@ -9,7 +9,7 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
 import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
 import type { ClusterDirectory } from '../gateway-port.js';
-import { TICKET_BYTES_MAX, TicketNews, type TicketBus } from './ticket-messages.js';
+import { TICKET_BYTES_MAX, TicketUpdate, type TicketBus } from './ticket-messages.js';
 
 /** Keeps ticket IDs far apart after a restart, so that a leader doesn't confuse old tickets with new ones. */
 const IDS_PER_START = 0x9e3779b1;
@@ -60,7 +60,7 @@ export class Tickets implements BusListener {
 
   constructor(private readonly deps: TicketsDeps) {
     this.lastId = Math.imul(deps.bootNumber, IDS_PER_START) >>> 0;
-    deps.bus.listen([BusTopic.ticketNews], this);
+    deps.bus.listen([BusTopic.ticketUpdate], this);
     deps.directory.onChange(() => this.followLeaders());
   }
 
@@ -114,9 +114,10 @@ export class Tickets implements BusListener {
     const news = r.u8();
     const rank = r.u64();
     ticket.rank ||= rank;
-    ticket.state = news === TicketNews.parked ? 'parked' : 'idle';
-    if (news === TicketNews.refused) ticket.holder.onTicketLost(false);
-    else if (news !== TicketNews.parked) ticket.holder.onWoken(ticket, r.u32(), news === TicketNews.failed);
+    ticket.state = news === TicketUpdate.parked ? 'parked' : 'idle';
+    if (news === TicketUpdate.refused) ticket.holder.onTicketLost(false);
+    else if (news !== TicketUpdate.parked)
+      ticket.holder.onWoken(ticket, r.u32(), news === TicketUpdate.failed);
   }
 
   onGap(node: NodeId): void {

@@ -34,7 +34,7 @@ import {
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
-import { TICKET_RENEWAL_MS, TicketNews, type TicketBus } from './ticket-messages.js';
+import { TICKET_RENEWAL_MS, TicketUpdate, type TicketBus } from './ticket-messages.js';
 
 /** If a woken client hasn't reported back after this time, its elements are offered to the next clients. */
 export const CLAIM_MS = 100;
@@ -156,7 +156,7 @@ export class WaitQueues implements BusListener {
     const known = this.byNode.get(from)?.get(id);
     if (topic === BusTopic.ticketPark && known?.claim === null) {
       known.renewedMs = this.deps.clock.monoMs();
-      return this.notify(known, TicketNews.parked);
+      return this.notify(known, TicketUpdate.parked);
     }
     if (known !== undefined) {
       if (known.claim !== null) known.claim.line.expired = 0;
@@ -198,7 +198,7 @@ export class WaitQueues implements BusListener {
 
   private refuse(ticket: ParkedTicket): void {
     this.remove(ticket);
-    this.notify(ticket, TicketNews.refused);
+    this.notify(ticket, TicketUpdate.refused);
   }
 
   private park(node: NodeId, id: number, r: ByteReader): void {
@@ -213,7 +213,7 @@ export class WaitQueues implements BusListener {
       givenRank || Math.max(this.lastRank + 1, Math.min(Math.floor(clock.wallMs()) * 1000, RANK_MAX));
     this.lastRank = Math.min(Math.max(this.lastRank, rank), RANK_MAX);
     const shard = keyCount > 0 && this.bytes + bytes <= TICKETS_BYTES_MAX ? this.open(group) : null;
-    if (shard === null) return this.notify({ node, id, rank }, TicketNews.refused);
+    if (shard === null) return this.notify({ node, id, rank }, TicketUpdate.refused);
 
     const ticket: ParkedTicket = {
       node,
@@ -230,7 +230,7 @@ export class WaitQueues implements BusListener {
       ticket.lines.push(shard.join(ticket, database, args, at));
     this.bytes += bytes;
     this.byNode.set(node, (this.byNode.get(node) ?? new Map<number, ParkedTicket>()).set(id, ticket));
-    this.notify(ticket, TicketNews.parked);
+    this.notify(ticket, TicketUpdate.parked);
   }
 
   private ledReplica(group: GroupId): LeaderReplica | null {
@@ -256,13 +256,13 @@ export class WaitQueues implements BusListener {
     if (supply === 0) line.expired = 0;
     for (let ticket = tickets[0]; ticket !== undefined; ticket = tickets[0]) {
       if (supply === 'unknown') this.refuse(ticket);
-      else if (supply === 'failed') this.wake(ticket, line, TicketNews.failed);
-      else if (line.claimed < supply + line.expired) this.wake(ticket, line, TicketNews.ready);
+      else if (supply === 'failed') this.wake(ticket, line, TicketUpdate.failed);
+      else if (line.claimed < supply + line.expired) this.wake(ticket, line, TicketUpdate.ready);
       else return;
     }
   }
 
-  private wake(ticket: ParkedTicket, line: Line, news: TicketNews): void {
+  private wake(ticket: ParkedTicket, line: Line, news: TicketUpdate): void {
     this.notify(ticket, news, ticket.lines.indexOf(line));
     line.claimed += ticket.count;
     const cancel = this.deps.timers.after(CLAIM_MS, () => {
@@ -284,14 +284,14 @@ export class WaitQueues implements BusListener {
     shard.update(claim.line);
   }
 
-  private notify(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketNews, keyIndex = 0): void {
+  private notify(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketUpdate, keyIndex = 0): void {
     const { w } = this;
     w.reset();
     w.u32(to.id);
     w.u8(news);
     w.u64(to.rank);
     w.u32(keyIndex);
-    this.deps.bus.send(to.node, BusTopic.ticketNews, w);
+    this.deps.bus.send(to.node, BusTopic.ticketUpdate, w);
   }
 }
 

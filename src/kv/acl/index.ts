@@ -9,7 +9,7 @@
 import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
 
 /** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
-export interface Act {
+export interface Action {
   readonly name: string;
   readonly categories: readonly string[];
 }
@@ -52,7 +52,7 @@ export class Grant {
     return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.hasAllChannels;
   }
 
-  allowsAct({ name, categories }: Act): boolean {
+  allowsAction({ name, categories }: Action): boolean {
     const names = ['@all', name, name.split('|')[0], ...categories.map((category) => `@${category}`)];
     return this.commandRules.findLast((rule) => names.includes(rule.slice(1)))?.startsWith('+') ?? false;
   }
@@ -114,7 +114,7 @@ export class Permissions {
   readonly text: string;
   readonly encodedText: Uint8Array;
   private readonly grants: readonly Grant[];
-  private readonly grantsByAct = new Map<string, readonly Grant[]>();
+  private readonly grantsByAction = new Map<string, readonly Grant[]>();
 
   constructor(ruleLists: readonly (readonly string[])[]) {
     this.grants = ruleLists.map((rules) => new Grant(rules));
@@ -128,16 +128,16 @@ export class Permissions {
   }
 
   /** The grants that allow the action on at least some keys. */
-  grantsFor(action: Act): readonly Grant[] {
-    return this.grantsByAct.get(action.name) ?? this.findGrants(action);
+  grantsFor(action: Action): readonly Grant[] {
+    return this.grantsByAction.get(action.name) ?? this.findGrants(action);
   }
 
-  allows(action: Act): boolean {
+  allows(action: Action): boolean {
     return this.grantsFor(action).length > 0;
   }
 
   allowsOnKey(
-    action: Act,
+    action: Action,
     uses: number,
     bytes: Uint8Array,
     start: number,
@@ -149,9 +149,9 @@ export class Permissions {
     return false;
   }
 
-  private findGrants(action: Act): readonly Grant[] {
-    const grants = this.grants.filter((grant) => grant.allowsAct(action));
-    this.grantsByAct.set(action.name, grants);
+  private findGrants(action: Action): readonly Grant[] {
+    const grants = this.grants.filter((grant) => grant.allowsAction(action));
+    this.grantsByAction.set(action.name, grants);
     return grants;
   }
 }

@@ -46,7 +46,8 @@ export class ColdRecords {
     const stamp = this.filter.stampOf(hash);
     if (stamp === 0) return NO_ITEMS;
     const bytes = this.space.get(hash);
-    if (reader.reset(bytes).u16() !== stamp) this.space.reportDamage('a record is older than its last write');
+    if (reader.reset(bytes).u16() !== stamp)
+      this.space.reportCorruption('a record is older than its last write');
     const items: Item[] = [];
     while (reader.remaining > 0) {
       const item = new ColdItem();

@@ -6,16 +6,16 @@ export const MEMORY_COLD_STORE: ColdStore = {
   createSpace(): ColdSpace {
     const records = new Map<number, Uint8Array>();
     return {
-      get: (id) => records.get(id) ?? reportDamage('a record is missing'),
+      get: (id) => records.get(id) ?? reportCorruption('a record is missing'),
       put: (id, bytes) => void records.set(id, copyBytes(bytes)),
       delete: (id) => void records.delete(id),
       drop: () => records.clear(),
-      reportDamage,
+      reportCorruption,
     };
   },
   mustWait: () => false,
 };
 
-function reportDamage(what: string): never {
+function reportCorruption(what: string): never {
   throw new Error(`cold tier: ${what}`);
 }

@@ -171,19 +171,23 @@ export class TieredTable implements Table {
     const { hotItem, cold } = this;
     const coldItems = cold.from(fromHash);
     let next = coldItems.next().value;
-    let goesOn = true;
+    let shouldContinue = true;
     const visitColdBefore = (hash: number, version: number): void => {
-      for (; goesOn && next !== undefined; next = goesOn ? coldItems.next().value : undefined) {
+      for (
+        ;
+        shouldContinue && next !== undefined;
+        next = shouldContinue ? coldItems.next().value : undefined
+      ) {
         if ((next.hash - hash || next.version - version) > 0) return;
         into.show(needsValues ? cold.withValue(next) : next);
-        goesOn = visit();
+        shouldContinue = visit();
       }
     };
     this.hot.scan(fromHash, hotItem, () => {
       visitColdBefore(hotItem.hash, hotItem.version);
-      if (!goesOn) return false;
+      if (!shouldContinue) return false;
       into.show(hotItem);
-      return (goesOn = visit());
+      return (shouldContinue = visit());
     });
     hotItem.release();
     visitColdBefore(END_OF_HASHES, 0);

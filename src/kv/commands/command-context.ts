@@ -343,7 +343,7 @@ export class CommandContext implements CollectionHost {
     draft.setKey(this.keyBytes, this.keyStart, this.keyEnd);
     draft.setValue(bytes, start, end);
     // A large scratch buffer is used only once, so the table can keep it.
-    if (bytes === this.largeScratch) draft.isValueLasting = true;
+    if (bytes === this.largeScratch) draft.isValueRetainable = true;
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
     state.putDraft(null, event);

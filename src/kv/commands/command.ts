@@ -3,7 +3,7 @@
  * permissions it needs, and how large it may be (docs/decisions/0086-command-registry.md).
  */
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
-import { KeyUse, type Act, type Grant, type Permissions } from '../acl/index.js';
+import { KeyUse, type Action, type Grant, type Permissions } from '../acl/index.js';
 import { isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
 import type { RestOfWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
@@ -268,7 +268,7 @@ const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
 /** One row of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
-export class Command implements Act {
+export class Command implements Action {
   readonly name: string;
   /** For a subcommand, the two parts of its name. Otherwise both are the name. */
   readonly container: string;

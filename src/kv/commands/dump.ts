@@ -152,7 +152,7 @@ function payloadOf(args: Arguments): ByteReader {
 }
 
 /** Converts any error about a corrupt payload to Redis' error reply. */
-function rejectDamaged(error: unknown): never {
+function rejectCorrupt(error: unknown): never {
   if (error instanceof ShortBytesError || error instanceof MalformedRdb) reject(BAD_FORMAT);
   throw error;
 }
@@ -227,7 +227,7 @@ function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
     yield* readElements(c, reader, layout, collection);
     return collection;
   } catch (error) {
-    return rejectDamaged(error);
+    return rejectCorrupt(error);
   }
 }
 
@@ -296,7 +296,7 @@ export const DUMP_COMMANDS: readonly CommandDefinition[] = [
         const { length } = readStringHead(reader);
         if (length <= GROWN_VALUE_BYTES_MAX) growth.replace(1, length);
       } catch (error) {
-        rejectDamaged(error);
+        rejectCorrupt(error);
       }
     },
     metric: 'put',

@@ -388,8 +388,8 @@ function runSwapdb(c: CommandContext): void {
   const { placements } = state;
   const slotOf = (database: number): number | undefined =>
     placements.ofDatabase(checkDatabase(database))?.slot;
-  const areAlike = slotOf(first) === slotOf(second);
-  if (!state.ownsAllSlots && !areAlike) reject(SWAP_STRANDS_KEYS);
+  const haveSameSlot = slotOf(first) === slotOf(second);
+  if (!state.ownsAllSlots && !haveSameSlot) reject(SWAP_STRANDS_KEYS);
   c.checkWholeShard();
   state.swap(first, second);
   putOk(out);

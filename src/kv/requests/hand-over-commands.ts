@@ -179,7 +179,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
     if (type !== STRING_TYPE && !isPacked) throw malformed('value of a record');
     incoming.setValue(buffer, r.position, r.end);
     incoming.type = type;
-    incoming.isValueLasting = buffer === state.entryData;
+    incoming.isValueRetainable = buffer === state.entryData;
     return putStray(state, exists);
   }
   const base = exists && present.type === type ? present.forest : null;

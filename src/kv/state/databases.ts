@@ -29,7 +29,7 @@ export function firstCursorOf(database: number): number {
 }
 
 /** The statistics that INFO reports for a database. */
-export interface DatabaseFigures {
+export interface DatabaseStats {
   readonly database: number;
   readonly items: number;
   readonly expiringItems: number;
@@ -125,7 +125,7 @@ export class Databases {
   }
 
   /** The databases that have items. */
-  figures(): DatabaseFigures[] {
+  figures(): DatabaseStats[] {
     return this.tables.flatMap((table, database) => {
       if (table === null || table.itemCount === 0) return [];
       const { itemCount: items, expiringCount: expiringItems, averageExpiryMs } = table;

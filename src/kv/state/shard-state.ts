@@ -448,7 +448,7 @@ export class ShardState {
       name === EventName.ofKind && isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
     this.onChange(EventKind.set, draft, isLease ? EventName.lease : name);
     const before = table.itemCount;
-    if (draft.valueBytes === this.entryData) draft.isValueLasting = true;
+    if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
     this.chargeWrite(draft);
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
@@ -493,7 +493,7 @@ export class ShardState {
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, EventName.ofKind);
     // A large item has its own buffer, which is never written to after the item is replaced.
-    found.isValueLasting = this.table.canEdit(found);
+    found.isValueRetainable = this.table.canEdit(found);
     this.chargeWrite(found);
     this.table.putAtLookup(found);
   }

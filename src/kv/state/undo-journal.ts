@@ -251,7 +251,7 @@ export class UndoJournal {
     if (length <= SMALL_BYTES_MAX)
       return item.setValue(reader.buffer, reader.position, reader.position + length);
     item.setValue(this.largeValues.pop() as Uint8Array, 0, length);
-    item.isValueLasting = true;
+    item.isValueRetainable = true;
   }
 
   /** Discards all saved changes. */

@@ -35,7 +35,7 @@ export class Item {
    * Whether the value's bytes are immutable, so that the table may borrow them until it has copied them. `setValue`
    * resets it.
    */
-  isValueLasting = false;
+  isValueRetainable = false;
   /** The data type. `setValue` resets it. */
   type = STRING_TYPE;
   /**
@@ -73,7 +73,7 @@ export class Item {
     this.valueBytes = bytes;
     this.valueStart = start;
     this.valueEnd = end;
-    this.isValueLasting = false;
+    this.isValueRetainable = false;
     this.type = STRING_TYPE;
     this.forest = null;
   }

@@ -379,7 +379,7 @@ const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
 
 /** A value that fits in a single piece is copied immediately instead of being borrowed. */
 export function isWorthBorrowing(item: Item): boolean {
-  return item.isValueLasting && item.valueEnd - item.valueStart > PIECE_BYTES;
+  return item.isValueRetainable && item.valueEnd - item.valueStart > PIECE_BYTES;
 }
 
 /**

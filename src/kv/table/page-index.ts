@@ -643,7 +643,7 @@ export class DuePages {
   /** Indexed by part. Null while none of the part's pages has an item with an expiry. */
   private readonly parts: (Float64Array | null)[] = [];
   /** The minimum bound in each part. */
-  private readonly leasts: number[] = [];
+  private readonly minimums: number[] = [];
   private least = Infinity;
   /** Whether `least` may be too low or too high. */
   private isStale = false;
@@ -653,12 +653,12 @@ export class DuePages {
     const part = page >>> PART_BITS;
     while (this.parts.length <= part) {
       this.parts.push(null);
-      this.leasts.push(Infinity);
+      this.minimums.push(Infinity);
     }
     const bounds = (this.parts[part] ??= new Float64Array(PART_PAGES).fill(Infinity));
     const at = page & (PART_PAGES - 1);
     if (expiryMs < (bounds[at] as number)) bounds[at] = expiryMs;
-    if (expiryMs < (this.leasts[part] as number)) this.leasts[part] = expiryMs;
+    if (expiryMs < (this.minimums[part] as number)) this.minimums[part] = expiryMs;
     if (expiryMs < this.least) this.least = expiryMs;
   }
 
@@ -675,7 +675,7 @@ export class DuePages {
     if (before === earliestMs) return;
     bounds[at] = earliestMs;
     if (earliestMs < before) this.lower(page, earliestMs);
-    else if (before === this.leasts[part]) this.recompute(part, bounds);
+    else if (before === this.minimums[part]) this.recompute(part, bounds);
   }
 
   /** Whether the page is in a part that has bounds at all. */
@@ -687,7 +687,7 @@ export class DuePages {
   check(page: number, expiryMs: number): void {
     const bound = this.parts[page >>> PART_BITS]?.[page & (PART_PAGES - 1)] ?? Infinity;
     assert(bound <= expiryMs, `the bound ${bound} of page ${page} is above ${expiryMs}`);
-    assert((this.leasts[page >>> PART_BITS] as number) <= bound, `the part of page ${page} is due later`);
+    assert((this.minimums[page >>> PART_BITS] as number) <= bound, `the part of page ${page} is due later`);
     assert(this.leastMs <= bound, `page ${page} is due before all`);
   }
 
@@ -698,7 +698,7 @@ export class DuePages {
       part < this.parts.length;
       part++, at = 0
     ) {
-      if ((this.leasts[part] as number) > nowMs) continue;
+      if ((this.minimums[part] as number) > nowMs) continue;
       const bounds = this.parts[part] as Float64Array;
       for (; at < PART_PAGES; at++) if ((bounds[at] as number) <= nowMs) return part * PART_PAGES + at;
     }
@@ -710,7 +710,7 @@ export class DuePages {
     if (this.isStale) {
       this.isStale = false;
       this.least = Infinity;
-      for (const each of this.leasts) if (each < this.least) this.least = each;
+      for (const each of this.minimums) if (each < this.least) this.least = each;
     }
     return this.least;
   }
@@ -724,7 +724,7 @@ export class DuePages {
   private recompute(part: number, bounds: Float64Array): void {
     let least = Infinity;
     for (const each of bounds) if (each < least) least = each;
-    this.leasts[part] = least;
+    this.minimums[part] = least;
     this.isStale = true;
     if (least === Infinity) this.parts[part] = null;
   }

@@ -67,7 +67,7 @@ export interface Table {
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean;
   /**
    * Inserts the item, or replaces the item with the same key. Copies the bytes and clones trees, but may borrow a large
-   * value if `isValueLasting` is set.
+   * value if `isValueRetainable` is set.
    */
   put(item: Item): void;
   /**

@@ -5,7 +5,7 @@
 import {
   credentialsOf,
   type AccessControl,
-  type Act,
+  type Action,
   type AuditEvent,
   type Client,
   type Login,
@@ -21,7 +21,7 @@ import {
 } from '../../api/index.js';
 import { correlationIdOf, withCorrelationId, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
-import { describeCall, hideKeys, hideKeysInFailure, rightFor } from './call-rights.js';
+import { describeCall, hideKeys, hideKeysInFailure, permissionFor } from './call-permissions.js';
 
 /**
  * Maximum number of distinct credentials on one connection, such as a connection from a proxy. Credentials that are
@@ -102,7 +102,7 @@ export class CallLogins {
     for (const login of this.connections.get(caller)?.values() ?? []) {
       if (login instanceof OperationGuard) return false;
     }
-    return !this.deps.access.acceptsUnasked({
+    return !this.deps.access.acceptsWithoutCredentials({
       protocol: 'grpc',
       address: caller.address,
       subject: caller.subject,
@@ -116,7 +116,7 @@ export class CallLogins {
     caller: Caller,
     authorization: string,
     correlationId: string,
-    action: Act,
+    action: Action,
     refusalOf: (login: Login) => string,
     done: (failure: ControlFailure | null) => void,
   ): void {
@@ -189,7 +189,7 @@ export class CallLogins {
   ): ControlHandler {
     const { access } = this.deps;
     return (method, request, reply) => {
-      const right = rightFor(method, request);
+      const right = permissionFor(method, request);
       if (right === null) return control(method, request, reply);
       const correlationId = requestId ?? correlationIdOf(request) ?? access.correlationIds.of();
       const event: AuditEvent = {
@@ -213,13 +213,13 @@ export class CallLogins {
     };
   }
 
-  private check(outcome: Outcome, action: Act, event: AuditEvent): ControlFailure | null {
+  private check(outcome: Outcome, action: Action, event: AuditEvent): ControlFailure | null {
     const failure = outcome instanceof OperationGuard ? this.checkLogin(outcome, action) : outcome;
     if (failure !== null) this.deps.access.audit.record('access', event, failure.code);
     return failure;
   }
 
-  private checkLogin({ ended, login: { principal } }: OperationGuard, action: Act): ControlFailure | null {
+  private checkLogin({ ended, login: { principal } }: OperationGuard, action: Action): ControlFailure | null {
     const { access, clock } = this.deps;
     if (ended !== null) return { code: ended.reason, message: ended.message };
     if (!principal.permissions.allows(action)) {
@@ -260,7 +260,7 @@ export class CallLogins {
     };
     const credentials = credentialsOf(authorization);
     if (credentials !== null) access.logIn(client, credentials, finish);
-    else finish(authorization === '' ? access.logInUnasked(client) : MALFORMED);
+    else finish(authorization === '' ? access.logInWithoutCredentials(client) : MALFORMED);
   }
 
   private add(logins: ConnectionLogins, authorization: string, login: Login): Outcome {

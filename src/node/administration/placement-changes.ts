@@ -45,11 +45,11 @@ import { askStatuses, noLeaderOf, type Answered, type NodeCalls } from '../clust
 
 /** Timeout for a forwarded call. It is long because counting reads every key. */
 const CALL_MS = 600_000;
-const PLAN_PATIENCE_MS = CALL_MS / 2;
+const PLAN_TIMEOUT_MS = CALL_MS / 2;
 /** A change fails when a shard makes no progress for this long. */
-const SHARD_PATIENCE_MS = 10_000;
+const SHARD_TIMEOUT_MS = 10_000;
 /** How long to wait for the other nodes to receive the map after a change has finished. */
-const NODES_PATIENCE_MS = 3000;
+const NODES_TIMEOUT_MS = 3000;
 const READ_MS = 2000;
 const RETRY_MS = 50;
 /** Maximum number of shards that are counted concurrently. */
@@ -98,7 +98,7 @@ export class PlacementChanges {
       leadingMetaReplica(host, view) === null
         ? null
         : (done: Answered<'place'>) => this.answerHere(request, done);
-    const deadlineMs = request.action === 'list' ? SHARD_PATIENCE_MS : CALL_MS;
+    const deadlineMs = request.action === 'list' ? SHARD_TIMEOUT_MS : CALL_MS;
     calls.askLeader({ group: META_GROUP, method: 'place', request, deadlineMs, here }, reply);
   }
 
@@ -121,7 +121,7 @@ export class PlacementChanges {
       };
       this.change(request, view.state, failed, (isChanged, plan = 0) => {
         if (plan !== 0 && request.noWait !== true)
-          return this.untilEnded(plan, clock.monoMs() + PLAN_PATIENCE_MS, failed, () => finish(true));
+          return this.untilEnded(plan, clock.monoMs() + PLAN_TIMEOUT_MS, failed, () => finish(true));
         if (plan === 0) return finish(isChanged);
         this.isBusy = false;
         reply(null, { ...this.responseOf(false), plan });
@@ -235,7 +235,7 @@ export class PlacementChanges {
       this.read(count.range.firstSlot, cursor, table, (page) => {
         if (hasFailed) return;
         if (page === null) {
-          hasFailed = clock.monoMs() - sinceMs >= SHARD_PATIENCE_MS;
+          hasFailed = clock.monoMs() - sinceMs >= SHARD_TIMEOUT_MS;
           if (hasFailed) failed(unavailable(count.range.shard));
           else timers.after(RETRY_MS, () => readPage(count, cursor, sinceMs));
           return;
@@ -284,7 +284,7 @@ export class PlacementChanges {
         else timers.after(RETRY_MS, () => askNodes(untilMs));
       });
     };
-    askNodes(clock.monoMs() + NODES_PATIENCE_MS);
+    askNodes(clock.monoMs() + NODES_TIMEOUT_MS);
   }
 }
 

@@ -253,7 +253,7 @@ function merge(own: UserTable, added: UserTable): UserTable {
 }
 
 function countKeys({ machine }: Replica, withExpiring: boolean): number {
-  const databases = machine.databaseFigures?.() ?? [];
+  const databases = machine.databaseStats?.() ?? [];
   return databases.reduce(
     (sum, { items, expiringItems }) => sum + items - (withExpiring ? 0 : expiringItems),
     0,

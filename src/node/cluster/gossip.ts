@@ -24,7 +24,7 @@ import type { RoleChange } from '../../raft/index.js';
 import type { LeaderHints, ReachabilityReport } from '../../topology/index.js';
 import { encodeHints, mergeHints } from './node-identity.js';
 import { toShardMap, type ClusterView } from './cluster-view.js';
-import type { PeerBook } from './peer-book.js';
+import type { PeerRegistry } from './peer-registry.js';
 
 const PERIOD_MS = 250;
 /** Every peer gets the full state again after this many periods. */
@@ -39,13 +39,13 @@ const PERIODS_UNTIL_FIRST_REPORT = 40;
  * What a peer has been sent so far: its position in the leader hints, the map version, and the sequence numbers for
  * reachability and addresses.
  */
-interface PeerKnowledge {
+interface PeerState {
   readonly cursor: number;
   readonly version: MapVersion;
   readonly reachability: number;
   readonly addresses: number;
 }
-const NOTHING: PeerKnowledge = { cursor: 0, version: -1, reachability: 0, addresses: -1 };
+const NOTHING: PeerState = { cursor: 0, version: -1, reachability: 0, addresses: -1 };
 
 export interface GossipDeps {
   readonly nodeId: NodeId;
@@ -54,7 +54,7 @@ export interface GossipDeps {
   readonly peers: PeerNetwork;
   readonly view: ClusterView;
   /** The nodes to send to, and their addresses. */
-  readonly book: Pick<PeerBook, 'nodes' | 'changedAddresses' | 'sequence' | 'learn'>;
+  readonly book: Pick<PeerRegistry, 'nodes' | 'changedAddresses' | 'sequence' | 'learn'>;
   /** The members that this node hasn't received anything from recently. */
   readonly unheard: () => readonly NodeId[];
   readonly timers: Timers;
@@ -74,7 +74,7 @@ export class Gossip {
   private readonly w = new ByteWriter(1024);
   private cancel: CancelTimer = () => undefined;
   private stopped = false;
-  private readonly knowledge = new Map<NodeId, PeerKnowledge>();
+  private readonly knowledge = new Map<NodeId, PeerState>();
   private periods = 0;
   private urgentVersion: MapVersion;
 
@@ -93,7 +93,7 @@ export class Gossip {
       }
       if (this.periods >= PERIODS_UNTIL_FIRST_REPORT) view.reachability.report(nodeId, bootNumber, unheard());
       for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
-      if (peers.length > 0) this.sendNews(peers[this.deps.entropy.below(peers.length)] as NodeId);
+      if (peers.length > 0) this.sendUpdate(peers[this.deps.entropy.below(peers.length)] as NodeId);
       this.start();
     });
   }
@@ -114,7 +114,7 @@ export class Gossip {
     if (version === this.urgentVersion) return;
     this.urgentVersion = version;
     if (!state.metaGroup.replicas.some(({ node }) => node === this.deps.nodeId)) return;
-    for (const peer of this.deps.book.nodes()) this.sendNews(peer);
+    for (const peer of this.deps.book.nodes()) this.sendUpdate(peer);
   }
 
   /** Frames in flight were lost, so the peer gets the full state again. */
@@ -174,7 +174,7 @@ export class Gossip {
     }
   }
 
-  private sendNews(peer: NodeId): void {
+  private sendUpdate(peer: NodeId): void {
     const { peers, view, book } = this.deps;
     const { version, hints, reachability } = view;
     const known = this.knowledge.get(peer) ?? NOTHING;

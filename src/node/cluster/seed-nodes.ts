@@ -10,7 +10,7 @@ import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from './addresses.js';
 import type { ClusterView } from './cluster-view.js';
 import { greet } from './node-calls.js';
-import type { PeerBook } from './peer-book.js';
+import type { PeerRegistry } from './peer-registry.js';
 
 const ASK_EVERY_MS = 1000;
 const CALL_MS = 2000;
@@ -21,7 +21,7 @@ export interface SeedNodesDeps {
   readonly self: Instance;
   readonly settings: Pick<NodeSettings, 'join' | 'data'>;
   readonly view: Pick<ClusterView, 'state'>;
-  readonly book: Pick<PeerBook, 'learn'>;
+  readonly book: Pick<PeerRegistry, 'learn'>;
   readonly controlClient: ControlClient;
   readonly clock: Clock;
   readonly addressProblems: AddressProblems;

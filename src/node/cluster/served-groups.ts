@@ -17,7 +17,7 @@ import type { NodeSettings } from '../../settings/index.js';
 import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
 /** A group counts as unserved after it has had no leader for this many election timeouts. */
-const ELECTIONS_PATIENCE = 10;
+const LEADERLESS_TIMEOUTS_MAX = 10;
 /** A link carries a frame about once a second, so this is two missed frames. */
 const SILENT_MS = 2000;
 
@@ -53,7 +53,7 @@ export function createServedGroups({
     ...deps,
     isAlive: (node) => liveness.isAlive(node, SILENT_MS),
     nowMs: () => clock.monoMs(),
-    patienceMs: ELECTIONS_PATIENCE * raft.electionTicks * raft.tickMs,
+    patienceMs: LEADERLESS_TIMEOUTS_MAX * raft.electionTicks * raft.tickMs,
   });
 }
 

@@ -1,11 +1,11 @@
 /** What a node serves over HTTP: health checks, metrics, the console and the HTTP API. */
-import { ACTS } from '../../access/index.js';
+import { ACTIONS } from '../../access/index.js';
 import { HttpApi, isOwnHost, refusalOfHost, type ApiExposure } from '../../api/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
 import type { CallLogins } from '../access/call-logins.js';
-import { rightFor } from '../access/call-rights.js';
+import { permissionFor } from '../access/call-permissions.js';
 import { NODE_ONLY_CALLS } from '../administration/call-filters.js';
 import type { NodePorts, NodeStatus } from '../api.js';
 import type { ClusterNode } from '../cluster-node.js';
@@ -72,7 +72,7 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
         request.caller,
         request.header('authorization'),
         logins.correlationIdOf(request.header('traceparent')),
-        ACTS.metrics,
+        ACTIONS.metrics,
         (login) => refusalOfHost(request, login, exposure),
         (failure) => {
           if (failure === null)
@@ -121,7 +121,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
     correlationIdOf: (traceParent) => logins.correlationIdOf(traceParent),
     logIn: (caller, authorization, correlationId, done) =>
       logins.sessionFor(caller, authorization, correlationId, controlAt, done),
-    rightFor: (method, request) => (NODE_ONLY_CALLS.has(method) ? null : rightFor(method, request)),
+    permissionFor: (method, request) => (NODE_ONLY_CALLS.has(method) ? null : permissionFor(method, request)),
     controlAt,
     hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
     grpcAddress: () => member()?.options.self.addresses.grpc ?? '',

@@ -27,7 +27,7 @@ import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import type { CancelTimer, Clock, ReadProcess, Timers } from '../../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../../settings/index.js';
-import { hideKeys } from '../access/call-rights.js';
+import { hideKeys } from '../access/call-permissions.js';
 import type { UserAdministration } from '../access/user-administration.js';
 import type { NodeService } from '../api.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
@@ -109,7 +109,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       nodeId: host.nodeId,
       clusterId: state.clusterId,
       uptimeSeconds: (clock.monoMs() - this.startedAtMs) / 1000,
-      processFigures: readProcess(),
+      processStats: readProcess(),
       memory: this.memoryFacts(replicas),
       checkpoints: {
         isLoading: this.deps.isLoading(),
@@ -259,7 +259,7 @@ function entriesSinceCheckpoint({ appliedIndex, checkpoints }: Replica): number 
 function databasesOf(replicas: readonly Replica[], nowMs: WallMs): DatabaseFacts[] {
   return sumOf(
     replicas.flatMap(({ machine }) =>
-      (machine.databaseFigures?.() ?? []).map(({ database, items, expiringItems, averageExpiryMs }) => ({
+      (machine.databaseStats?.() ?? []).map(({ database, items, expiringItems, averageExpiryMs }) => ({
         database,
         keys: items,
         expires: expiringItems,
@@ -301,7 +301,7 @@ interface Question {
   readonly number: number;
   readonly waitsFor: Set<NodeId>;
   readonly found: DatabaseFacts[];
-  readonly askers: Done[];
+  readonly waiters: Done[];
   readonly routing: number;
   readonly repeats: number;
   /** Some keys may be missing from `found` or counted twice. */
@@ -327,7 +327,7 @@ export class DatabaseSurvey implements BusListener {
   /** Returns the result directly if there are no other nodes to query. Otherwise, `done` gets it later. */
   ask(done: Done): readonly DatabaseFacts[] | null {
     if (this.question !== null) {
-      this.question.askers.push(done);
+      this.question.waiters.push(done);
       return null;
     }
     const { bus, ledHere, routingOfLed } = this.deps;
@@ -336,7 +336,7 @@ export class DatabaseSurvey implements BusListener {
     return null;
   }
 
-  private begin(askers: Done[], repeats: number): void {
+  private begin(waiters: Done[], repeats: number): void {
     const { bus, timers, ledHere, routingOfLed } = this.deps;
     const nodes = bus.linked();
     const routing = routingOfLed();
@@ -344,7 +344,7 @@ export class DatabaseSurvey implements BusListener {
       number: ++this.lastNumber,
       waitsFor: new Set(nodes),
       found: [...ledHere()],
-      askers,
+      waiters,
       routing,
       repeats,
       isMixed: routing === IN_FLUX,
@@ -392,13 +392,13 @@ export class DatabaseSurvey implements BusListener {
     if (question.isMixed && question.repeats < REPEATS_MAX) {
       question.waitsFor.clear();
       question.cancel = this.deps.timers.after(REPEAT_MS, () =>
-        this.begin(question.askers, question.repeats + 1),
+        this.begin(question.waiters, question.repeats + 1),
       );
       return;
     }
     this.question = null;
     const databases = sumOf(question.found);
-    for (const done of question.askers) done(databases);
+    for (const done of question.waiters) done(databases);
   }
 }
 

@@ -11,7 +11,7 @@ import type { Host } from '../../host/index.js';
 import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
 import type { MemberLiveness } from '../cluster/cluster-view.js';
 import type { Gossip } from '../cluster/gossip.js';
-import type { PeerBook } from '../cluster/peer-book.js';
+import type { PeerRegistry } from '../cluster/peer-registry.js';
 import type { NodeRegistration } from '../cluster/registration.js';
 import type { GracefulShutdown } from '../graceful-shutdown.js';
 import type { FirstElections } from '../replicas/new-cluster.js';
@@ -19,7 +19,7 @@ import type { Memory } from '../replicas/memory.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {
   readonly host: Host;
-  readonly book: PeerBook;
+  readonly book: PeerRegistry;
   readonly liveness: MemberLiveness;
   readonly registration: NodeRegistration;
   readonly firstElections: FirstElections;

@@ -21,7 +21,7 @@ export function sampleKeySizes<T>(
   keysMax: number,
   labelOf: (item: Item, database: number) => T,
 ): SampledKey<T>[] {
-  const databases = machine.databaseFigures?.() ?? [];
+  const databases = machine.databaseStats?.() ?? [];
   const item = new Item();
   const sampled: { label: T; bytes: number; weight: number }[] = [];
   for (const { database, items } of databases) {

@@ -11,15 +11,9 @@ import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 import type { NodeService } from '../api.js';
 import { adviceFor } from './advice.js';
 import { estimateSlotSizes } from './slot-sizes.js';
-import { DiskTrend, KeySampling, NodeFigures, type NodeFiguresDeps } from './node-figures.js';
+import { DiskTrend, KeySampling, NodeStats, type NodeStatsDeps } from './node-stats.js';
 import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
-import {
-  joinClients,
-  joinSlotLoads,
-  joinSlowCommands,
-  joinTopKeys,
-  type Answers,
-} from './cluster-figures.js';
+import { joinClients, joinSlotLoads, joinSlowCommands, joinTopKeys, type Answers } from './cluster-stats.js';
 import {
   AlertEvents,
   MemberEvents,
@@ -45,7 +39,7 @@ export type MonitorDeps = EventSenderDeps &
   PrefixMeterDeps &
   ShardUsageDeps &
   TransactionWatchDeps &
-  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
+  Omit<NodeStatsDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
 
 type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'prefixes' | 'transactions' | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
@@ -53,7 +47,7 @@ type Response<M extends Surveyed> = ControlMethods[M]['response'];
 
 export class Monitor implements NodeService {
   readonly sender: EventSender;
-  readonly figures: NodeFigures;
+  readonly figures: NodeStats;
   readonly shards: ShardMeter;
   private readonly nodeEvents: NodeEvents;
   private readonly sampling: KeySampling;
@@ -68,7 +62,7 @@ export class Monitor implements NodeService {
     const bigKeys = (this.bigKeys = new BigKeys(deps));
     const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
     const transactions = (this.transactionWatch = new TransactionWatch(deps));
-    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
+    this.figures = new NodeStats({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
     this.prefixMeter = new PrefixMeter(deps, sampling);
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);

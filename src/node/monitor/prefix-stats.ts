@@ -9,9 +9,9 @@ import type { MetaState } from '../../meta/index.js';
 import type { Clock, PrefixesResponse, PrefixStats } from '../../ports/index.js';
 import { clusterSettingsOf, isMetricsPrefix, rulesOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { Answers } from './cluster-figures.js';
+import type { Answers } from './cluster-stats.js';
 import { sampleKeySizes } from './key-sizes.js';
-import type { KeySampling } from './node-figures.js';
+import type { KeySampling } from './node-stats.js';
 
 /** The sample size, divided among all shards that the node leads, so that sampling takes a few milliseconds. */
 const SAMPLE_KEYS_MAX = 4096;

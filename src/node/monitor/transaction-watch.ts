@@ -13,7 +13,7 @@ import type {
   TransactionsResponse,
 } from '../../ports/index.js';
 import { textOfBytes, type ShardTransactions } from '../../kv/index.js';
-import type { Answers } from './cluster-figures.js';
+import type { Answers } from './cluster-stats.js';
 
 const STUCK_MAX = 100;
 const CONTENDED_MAX = 20;

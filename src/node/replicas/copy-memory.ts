@@ -95,7 +95,7 @@ export class HandOverMemory implements CopyMemory {
     if (!sources.every((group) => firstUses.has(group))) return inputs;
     const uses = new Map(inputs.uses);
     for (const [group, use] of uses)
-      if (watched.starved.includes(group)) uses.set(group, { ...use, isPressed: true });
+      if (watched.starved.includes(group)) uses.set(group, { ...use, isUnderPressure: true });
     return {
       ...inputs,
       uses,

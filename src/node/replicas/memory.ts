@@ -55,13 +55,13 @@ const RETRY_MS = 2000;
 /**
  * For this long after a shard ran short of memory, it counts as under pressure and the coordinator reallocates quickly.
  */
-const PRESSED_MS = 3000;
+const PRESSURE_MS = 3000;
 /**
  * A shard with placed keys is also under pressure if it is this full and has grown by this fraction of its budget since
  * its last report.
  */
-const PRESSED_FULL_RATIO = 1 / 2;
-const PRESSED_GROWTH_RATIO = 1 / 16;
+const PRESSURE_FULL_RATIO = 1 / 2;
+const PRESSURE_GROWTH_RATIO = 1 / 16;
 
 export interface MemoryDeps {
   readonly nodeId: NodeId;
@@ -102,7 +102,7 @@ export class Memory {
   private isDividing = false;
   private polledAtMs: MonoMs = 0;
   /** Until this time, every report triggers a reallocation. */
-  private hurriesUntilMs: MonoMs = 0;
+  private urgentUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
   private isHandingOver = false;
   /** Memory used by a hand-over is returned in several steps, until this time. */
@@ -187,7 +187,7 @@ export class Memory {
       for (const group of byGroup.keys()) if (isRetired(state, group)) byGroup.delete(group);
     const plan = openHandOver(state);
     this.isHandingOver = plan !== undefined && needsMemory(plan);
-    if (this.isHandingOver) this.handsOverUntilMs = this.polledAtMs + PRESSED_MS;
+    if (this.isHandingOver) this.handsOverUntilMs = this.polledAtMs + PRESSURE_MS;
     this.divideSoon();
   }
 
@@ -204,17 +204,17 @@ export class Memory {
 
   poll(nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
-    if (this.isHandingOver) this.handsOverUntilMs = nowMs + PRESSED_MS;
-    const isHurried = nowMs < this.handsOverUntilMs;
-    if (isHurried) {
-      this.hurriesUntilMs = Math.max(this.hurriesUntilMs, this.handsOverUntilMs);
-      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSED_MS);
+    if (this.isHandingOver) this.handsOverUntilMs = nowMs + PRESSURE_MS;
+    const isUrgent = nowMs < this.handsOverUntilMs;
+    if (isUrgent) {
+      this.urgentUntilMs = Math.max(this.urgentUntilMs, this.handsOverUntilMs);
+      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
     // A new meta group leader has no reports yet.
     if (
-      this.hasNews(nowMs) ||
-      isHurried ||
+      this.hasUpdate(nowMs) ||
+      isUrgent ||
       nowMs - this.reportedAtMs >= REPORT_MS ||
       this.deps.leaderOf(META_GROUP) !== this.reportedTo
     )
@@ -269,8 +269,8 @@ export class Memory {
   // ---- reports ---------------------------------------------------------------------------------------------------
 
   /** Whether a shard led by this node has a change that reallocation may be waiting for. */
-  private hasNews(nowMs: MonoMs): boolean {
-    let hasNews = false;
+  private hasUpdate(nowMs: MonoMs): boolean {
+    let hasUpdate = false;
     for (const [group, last] of this.reported) {
       const replica = this.deps.host.replica(group);
       const memory = replica?.machine.memory;
@@ -279,19 +279,19 @@ export class Memory {
       const isGrowing =
         memory.hasPlacedKeys &&
         budget.bytesMax > 0 &&
-        charge >= budget.bytesMax * PRESSED_FULL_RATIO &&
+        charge >= budget.bytesMax * PRESSURE_FULL_RATIO &&
         Math.max(charge - last.charge, memory.queueBytes - last.queueBytes) >=
-          budget.bytesMax * PRESSED_GROWTH_RATIO;
+          budget.bytesMax * PRESSURE_GROWTH_RATIO;
       const hasLacked = replica.lackedMemoryAtMs > this.reportedAtMs;
       if (isGrowing) this.grewAtMs.set(replica, nowMs);
       const hasShrunk = last.budgetBytes > 0 && last.charge > last.budgetBytes && charge < last.charge;
-      hasNews ||=
+      hasUpdate ||=
         isGrowing ||
-        (hasLacked && (!last.isPressed || nowMs - this.reportedAtMs >= SOON_MS)) ||
+        (hasLacked && (!last.isUnderPressure || nowMs - this.reportedAtMs >= SOON_MS)) ||
         hasShrunk ||
         budget.version !== last.budgetVersion;
     }
-    return hasNews;
+    return hasUpdate;
   }
 
   private report(nowMs: MonoMs): void {
@@ -312,8 +312,8 @@ export class Memory {
         budgetItems: memory.budget.itemsMax,
         queueBytes: memory.queueBytes,
         ...partsOfCharge(replica.machine, this.settings.evictionPolicy),
-        isPressed:
-          nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSED_MS,
+        isUnderPressure:
+          nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSURE_MS,
       });
     }
     this.reported = new Map(rows.map((row) => [row.group, row]));
@@ -327,8 +327,9 @@ export class Memory {
     if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
     this.limits.set(from, { bytesMax, itemsMax });
     for (const row of rows) this.uses.set(row.group, row);
-    if (rows.some(({ isPressed }) => isPressed)) this.hurriesUntilMs = this.polledAtMs + PRESSED_MS;
-    this.isDivisionUrgent ||= this.polledAtMs < this.hurriesUntilMs;
+    if (rows.some(({ isUnderPressure }) => isUnderPressure))
+      this.urgentUntilMs = this.polledAtMs + PRESSURE_MS;
+    this.isDivisionUrgent ||= this.polledAtMs < this.urgentUntilMs;
   }
 
   // ---- reallocation, on the meta group's leader -------------------------------------------------------------------
@@ -396,7 +397,7 @@ function partsOfCharge(
   const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
   if (charge === 0 || itemCount + coldItems === 0) return { strayBytes: 0, evictableBytes: 0 };
   const ownRatio = Math.min(1, items / (itemCount + coldItems));
-  const expiring = (machine.databaseFigures?.() ?? []).reduce((sum, each) => sum + each.expiringItems, 0);
+  const expiring = (machine.databaseStats?.() ?? []).reduce((sum, each) => sum + each.expiringItems, 0);
   const ratioOf = (eviction: EvictionPolicy | Rule['eviction']): number => {
     if (eviction === 'inherited') return ratioOf(policy);
     if (eviction === 'volatile') return (ownRatio * expiring) / Math.max(1, items);

@@ -121,11 +121,11 @@ export class ReplicaChecks {
   /** Handles `Fence`, which the group's leader sends when it finds that the local replica is odd. */
   fence(request: FenceRequest, reply: Answered<'fence'>): void {
     const replica = this.deps.host.replica(request.group);
-    const isMeant =
+    const isTarget =
       replica?.id === request.replica &&
       replica.raft.term === request.term &&
       replica.configuration.version === request.configurationVersion;
-    reply(null, { isFenced: isMeant && this.fenceHere(replica, describeOddness(request)) });
+    reply(null, { isFenced: isTarget && this.fenceHere(replica, describeMismatch(request)) });
   }
 
   // ---- checks ----------------------------------------------------------------------------------------------------
@@ -226,14 +226,14 @@ export class ReplicaChecks {
     else if (kind === 'rehash') this.incomplete.add(group);
     if (isFound) {
       for (const state of this.inconsistent.has(group) ? [] : odd) {
-        const text = `the replica of ${nameOf(group)} on node ${state.node} must be rebuilt: ${describeOddness(state)}`;
+        const text = `the replica of ${nameOf(group)} on node ${state.node} must be rebuilt: ${describeMismatch(state)}`;
         events.record('replica_differs', text, { node: state.node, shard: group });
       }
       this.inconsistent.add(group);
       logger.error("a group's replicas are inconsistent", {
         group,
         index,
-        odd: odd.map((state) => `replica ${state.replica} on node ${state.node}: ${describeOddness(state)}`),
+        odd: odd.map((state) => `replica ${state.replica} on node ${state.node}: ${describeMismatch(state)}`),
         next:
           toFence === null
             ? 'no replica can be rebuilt from the others right now; run `quorate doctor`'
@@ -288,12 +288,12 @@ export class ReplicaChecks {
     leader.quiescence.wake(false);
     const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
     if (own === null) return;
-    if (!hasBegun) return void this.fenceHere(leader, describeOddness(own));
+    if (!hasBegun) return void this.fenceHere(leader, describeMismatch(own));
     // The next leader must not count this replica when it decides whether another one can be fenced.
     verifier.audits.withheld.add(group);
     host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
       verifier.audits.withheld.delete(group);
-      if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, describeOddness(own));
+      if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, describeMismatch(own));
     });
   }
 
@@ -350,10 +350,10 @@ export function compareReplicas(
 ): Comparison {
   const voting = states.filter(({ replica }) => voters.includes(replica));
   const isMajority = (count: number): boolean => 2 * count > voters.length;
-  const undamaged = new Set(voting.filter(({ isCorrupt }) => !isCorrupt).map(({ hash }) => hash));
+  const intact = new Set(voting.filter(({ isCorrupt }) => !isCorrupt).map(({ hash }) => hash));
   const right =
     voting.find(({ hash }) => isMajority(voting.filter((other) => other.hash === hash).length))?.hash ??
-    (undamaged.size === 1 ? [...undamaged][0] : undefined);
+    (intact.size === 1 ? [...intact][0] : undefined);
   const odd = states.filter(({ hash, isCorrupt }) => isCorrupt || hash !== right);
   const soundVoters = voting.filter((state) => !odd.includes(state)).map(({ replica }) => replica);
   // The leader is fenced first, because it serves clients and a successor would copy its state.
@@ -364,6 +364,6 @@ export function compareReplicas(
   return { odd, soundVoters, toFence: canFence ? (first ?? null) : null };
 }
 
-function describeOddness({ isCorrupt }: Pick<ReplicaState, 'isCorrupt'>): string {
+function describeMismatch({ isCorrupt }: Pick<ReplicaState, 'isCorrupt'>): string {
   return isCorrupt ? 'its data in memory is corrupt' : 'its state differs from the other replicas';
 }

@@ -58,13 +58,13 @@ export class ShardCheckpoints {
   poll(nowMs: MonoMs): void {
     const { host, intervalMs } = this.deps;
     if (intervalMs === 0) return;
-    if (nowMs >= this.restsUntilMs && !host.isNodeRestarting) this.writeMostGainful(nowMs);
+    if (nowMs >= this.restsUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
     if (nowMs < this.nextCheckMs) return;
     this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
     for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
   }
 
-  private writeMostGainful(nowMs: MonoMs): void {
+  private writeMostBeneficial(nowMs: MonoMs): void {
     let best: Replica | null = null;
     let most = GAIN_MIN;
     for (const replica of this.deps.host.all()) {

@@ -119,7 +119,7 @@ export class UninitializedNode {
   }
 
   start(): void {
-    this.sayHello();
+    this.sendHello();
   }
 
   /** Called when the server becomes a member or stops. */
@@ -150,7 +150,7 @@ export class UninitializedNode {
     return all;
   }
 
-  private sayHello(): void {
+  private sendHello(): void {
     if (this.over) return;
     const nowMs = this.deps.clock.monoMs();
     for (const [id, { atMs }] of this.heard) if (nowMs - atMs > FORGET_MS) this.heard.delete(id);
@@ -158,7 +158,7 @@ export class UninitializedNode {
     for (const { instance } of this.heard.values()) addresses.add(instance.addresses.grpc);
     addresses.delete(this.deps.self.addresses.grpc);
     for (const address of addresses) this.helloTo(address);
-    this.deps.timers.after(HELLO_MS, () => this.sayHello());
+    this.deps.timers.after(HELLO_MS, () => this.sendHello());
     this.createOwnCluster();
   }
 

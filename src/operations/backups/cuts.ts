@@ -6,7 +6,7 @@ import { QuorateError } from '../../base/errors/index.js';
 import { mapConcurrently } from '../cluster.js';
 import { timeText } from '../text.js';
 import type { BackupKey } from './encryption.js';
-import { damaged, CorruptFileError, TargetError } from './errors.js';
+import { corrupt, CorruptFileError, TargetError } from './errors.js';
 import {
   cutIdOf,
   cutNumberOf,
@@ -66,7 +66,7 @@ export function cutsOf(
     if (cut !== cuts.length || (fileCounts.get(cut) ?? 0) < fileCount)
       return {
         cuts,
-        problem: damaged(`${id}/${cuts.length}.*`, "is incomplete: one of that cut's files is missing"),
+        problem: corrupt(`${id}/${cuts.length}.*`, "is incomplete: one of that cut's files is missing"),
       };
     cuts.push({ id, cut, cutMs, name, backup });
   }
@@ -206,8 +206,8 @@ export async function openCut(
 ): Promise<Manifest> {
   const later = await mapConcurrently(cutsOf(catalog, backup).cuts.slice(1, cut + 1), async ({ name }) => {
     const manifest = await target.readManifest(name, catalog.sizes.get(name) ?? 0);
-    if (manifest === null || QuorateError.is(manifest)) throw manifest ?? damaged(name, 'is missing');
-    if (key !== null && !isSignedBy(manifest, key)) throw damaged(name, "doesn't match its signature");
+    if (manifest === null || QuorateError.is(manifest)) throw manifest ?? corrupt(name, 'is missing');
+    if (key !== null && !isSignedBy(manifest, key)) throw corrupt(name, "doesn't match its signature");
     return manifest;
   });
   const all = [backup, ...later];

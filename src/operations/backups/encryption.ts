@@ -12,7 +12,7 @@
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
 
 import { ChunkReader } from './chunk-reader.js';
-import { damaged } from './errors.js';
+import { corrupt } from './errors.js';
 
 export const CIPHER = 'aes-256-gcm';
 const KEY_BYTES = 32;
@@ -65,7 +65,7 @@ export class BackupKey {
         const segment = await input.take(SEGMENT_BYTES + TAG_BYTES);
         isLast = await input.isAtEnd();
         const plain = openSegment(key, nonceOf(number, isLast), segment);
-        if (plain === null) throw damaged(name, `is corrupt: segment ${number} failed authentication`);
+        if (plain === null) throw corrupt(name, `is corrupt: segment ${number} failed authentication`);
         yield plain;
       }
     } finally {

@@ -27,7 +27,7 @@ export class CorruptFileError extends TargetError {
 const USE_ANOTHER = 'use another backup: list them with quorate backup list, and choose one with --backup ID';
 
 /** `what` follows the file name in the message, as in "is missing". */
-export function damaged(file: string, what: string): TargetError {
+export function corrupt(file: string, what: string): TargetError {
   return new CorruptFileError(file, what);
 }
 
@@ -78,5 +78,5 @@ export function asCorruptFileError(name: string, error: unknown): QuorateError {
   );
   return isNewer
     ? newerVersionError(name, `can't be read: ${message}`)
-    : damaged(name, `is corrupt: ${message}`);
+    : corrupt(name, `is corrupt: ${message}`);
 }

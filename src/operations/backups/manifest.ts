@@ -7,7 +7,7 @@
 import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
-import { damaged, newerVersionError, olderFormatError } from './errors.js';
+import { corrupt, newerVersionError, olderFormatError } from './errors.js';
 
 export const MANIFEST_FORMAT = 3;
 export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
@@ -148,7 +148,7 @@ export function decodeManifest(name: string, bytes: Uint8Array, crc32: Crc32): M
   // In latin1, each character is one byte.
   const end = CRC_FIELD.exec(Buffer.from(bytes).toString('latin1'));
   const fields = bytes.subarray(0, end?.index ?? 0);
-  if (end?.[1] !== String(crc32(fields))) throw damaged(name, "is corrupt: its CRC doesn't match");
+  if (end?.[1] !== String(crc32(fields))) throw corrupt(name, "is corrupt: its CRC doesn't match");
   const manifest = parse(`${Buffer.from(fields).toString()}}`);
   if (manifest !== null && manifest.format < MANIFEST_FORMAT)
     throw olderFormatError(name, manifest.format, MANIFEST_FORMAT);
@@ -157,9 +157,9 @@ export function decodeManifest(name: string, bytes: Uint8Array, crc32: Crc32): M
       name,
       `has format ${manifest.format}, but this build supports format ${MANIFEST_FORMAT}`,
     );
-  if (manifest === null || !isWellFormed(manifest)) throw damaged(name, 'is not a backup manifest');
+  if (manifest === null || !isWellFormed(manifest)) throw corrupt(name, 'is not a backup manifest');
   if (cutName(manifest, parseCutName(name)?.fileCount ?? 0) !== name)
-    throw damaged(name, `belongs to backup ${cutIdOf(manifest)}`);
+    throw corrupt(name, `belongs to backup ${cutIdOf(manifest)}`);
   return manifest;
 }
 

@@ -37,7 +37,7 @@ import {
 import type { SnapshotLoader } from '../../ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
-import { asCorruptFileError, damaged, decoding } from './errors.js';
+import { asCorruptFileError, corrupt, decoding } from './errors.js';
 import { backupIdOf, manifestName, type BackupFile, type LogPart, type ShardBackup } from './manifest.js';
 import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
@@ -79,7 +79,7 @@ export async function readShard(
     await replay(target, shard, key, kv, pause);
     if (kv.stateHash() !== shard.stateHash) {
       const name = manifestName(backupIdOf(shard.checkpoint.name) ?? '');
-      throw damaged(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
+      throw corrupt(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
     }
     await finishTransactions(shard, kv, pause);
     await visitKeys(kv, visitor);
@@ -140,7 +140,7 @@ async function replay(
     const { index, term, length } = decoding(name, () => readEntryRecordHead(head));
     const data = await input.take(Math.min(length, APPENDED_ENTRY_BYTES_MAX));
     if (index !== next || data.length !== length)
-      throw damaged(name, `is missing entry ${next} of shard ${shard.id}`);
+      throw corrupt(name, `is missing entry ${next} of shard ${shard.id}`);
     decoding(name, () => kv.apply(index, term, data, null));
     for (; kv.isApplying; await onPause()) decoding(name, () => kv.continueApply());
     bytes += ENTRY_RECORD_HEAD_BYTES + length;
@@ -155,7 +155,7 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
   let { index } = shard;
   for (const name of shard.committed) {
     const part = kv.transactions.prepared.get(name);
-    if (part === undefined) throw damaged(`shard ${shard.id}`, `is missing the prepared transaction ${name}`);
+    if (part === undefined) throw corrupt(`shard ${shard.id}`, `is missing the prepared transaction ${name}`);
     const [command, entry] = [new ByteWriter(32), new ByteWriter(64)];
     encodeFinish(command, part.id, true);
     beginEntry(entry);

@@ -14,7 +14,7 @@ import {
 } from '../../ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { BackupKey } from './encryption.js';
-import { asTargetError, damaged, decoding, newerVersionError, TargetError } from './errors.js';
+import { asTargetError, corrupt, decoding, newerVersionError, TargetError } from './errors.js';
 import {
   backupIdOf,
   decodeManifest,
@@ -122,7 +122,7 @@ export class Target {
 
   /** Returns null if another process has just removed the manifest. */
   async readManifest(name: string, size: number): Promise<Manifest | QuorateError | null> {
-    if (size > MANIFEST_BYTES_MAX) return damaged(name, 'is too large for a manifest');
+    if (size > MANIFEST_BYTES_MAX) return corrupt(name, 'is too large for a manifest');
     try {
       return decodeManifest(name, await joinChunks(this.store.read(name, size)), this.adapters.crc32);
     } catch (error) {
@@ -163,11 +163,11 @@ export class Target {
       yield* this.counted(this.store.read(name, bytes, offset), found);
     } catch (error) {
       throw isMissing(error)
-        ? damaged(name, 'is missing')
+        ? corrupt(name, 'is missing')
         : asTargetError(error, `reading ${name}`, this.name);
     }
-    if (found.bytes !== bytes) throw damaged(name, `has ${found.bytes} bytes instead of ${bytes}`);
-    if (found.crc32 !== crc32) throw damaged(name, "is corrupt: its CRC doesn't match");
+    if (found.bytes !== bytes) throw corrupt(name, `has ${found.bytes} bytes instead of ${bytes}`);
+    if (found.crc32 !== crc32) throw corrupt(name, "is corrupt: its CRC doesn't match");
   }
 
   remove(name: string): Promise<void> {
@@ -209,7 +209,7 @@ export function missingFiles(files: readonly BackupFile[], sizes: Catalog['sizes
   return files.flatMap(({ name, bytes }) => {
     const size = sizes.get(name);
     if (size === bytes) return [];
-    return damaged(name, size === undefined ? 'is missing' : `has ${size} bytes instead of ${bytes}`);
+    return corrupt(name, size === undefined ? 'is missing' : `has ${size} bytes instead of ${bytes}`);
   });
 }
 

@@ -143,7 +143,7 @@ export class Claim {
   async checkWritten(tally: Tally): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
     const doubt = `${lost} of ${checked} keys that were read back are missing or incomplete; check the cluster's memory, eviction policy and rules`;
-    tally.setDoubt('lost keys', lost === 0 ? null : doubt);
+    tally.setWarning('lost keys', lost === 0 ? null : doubt);
   }
 
   /**

@@ -21,11 +21,11 @@ const SLOT_GAP_MIN = SLOT_COUNT / 4;
 const AOF = 'it is an append-only file, or part of one';
 const TRAILING = 'it has trailing data, like an append-only file';
 
-/** Receives notes for the user about a snapshot. `isDoubt` means that data is or may be missing. */
-export type Report = (line: string, isDoubt: boolean) => void;
+/** Receives notes for the user about a snapshot. `isWarning` means that data is or may be missing. */
+export type Report = (line: string, isWarning: boolean) => void;
 
 export function reportTo(note: (line: string) => void, tally: Tally): Report {
-  return (line, isDoubt) => (isDoubt ? tally.setDoubt(line, line) : note(line));
+  return (line, isWarning) => (isWarning ? tally.setWarning(line, line) : note(line));
 }
 
 /**

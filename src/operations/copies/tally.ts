@@ -79,7 +79,7 @@ export class Tally {
   /**
    * Records why the copy may be missing data, or clears that doubt if `text` is null. Each topic has at most one text.
    */
-  setDoubt(topic: string, text: string | null): void {
+  setWarning(topic: string, text: string | null): void {
     if (text !== null && !this.warnings.has(topic)) this.onNewReason(text);
     if (text === null) this.warnings.delete(topic);
     else this.warnings.set(topic, text);

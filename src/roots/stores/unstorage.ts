@@ -64,7 +64,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     watch.close();
   }
 
-  async function tellChanges(watch: Watch, callback: WatchCallback): Promise<void> {
+  async function reportChanges(watch: Watch, callback: WatchCallback): Promise<void> {
     for await (const event of watch) {
       if (!('key' in event)) onWatchGap?.();
       else if (event.type !== 'touched') {
@@ -115,7 +115,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     async watch(callback) {
       const watch = cache.watch({ prefix, values: false });
       watches.add(watch);
-      tellChanges(watch, callback).catch((error: unknown) => onWatchGap?.(error));
+      reportChanges(watch, callback).catch((error: unknown) => onWatchGap?.(error));
       await watch.ready().catch((error: unknown) => {
         endWatch(watch);
         throw error;

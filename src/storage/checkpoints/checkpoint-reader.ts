@@ -156,7 +156,7 @@ class CheckpointScan {
       return run();
     } catch (thrown) {
       if (thrown instanceof InvariantError) throw thrown;
-      failure = asDamaged(thrown);
+      failure = asCorrupt(thrown);
     }
     if (failure.code === 'TRUNCATED_CHECKPOINT') this.checkEnd(failure);
     else this.done(failure, null);
@@ -201,7 +201,7 @@ function truncated(endsAt: number, neededTo: number): StorageError {
 }
 
 /** Converts an exception from a check or from the loader into a `StorageError`. */
-export function asDamaged(thrown: unknown): StorageError {
+export function asCorrupt(thrown: unknown): StorageError {
   if (thrown instanceof StorageError) return thrown;
   const isUnknown = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
     (kind) => thrown instanceof kind,

@@ -33,7 +33,7 @@ import type {
 } from '../api.js';
 import { checkpointName, CheckpointsInUse, partialName, type PartialFile } from './checkpoint-files.js';
 import {
-  asDamaged,
+  asCorrupt,
   openCheckpointStream,
   scanCheckpoint,
   scanPrefix,
@@ -340,7 +340,7 @@ function finishLoad(loader: SnapshotLoader): StorageError | null {
     return null;
   } catch (thrown) {
     if (!(thrown instanceof RangeError)) throw thrown;
-    return asDamaged(thrown);
+    return asCorrupt(thrown);
   }
 }
 

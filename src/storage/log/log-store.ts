@@ -57,7 +57,7 @@ export class NodeLogStore implements LogStore {
   private readonly lost: LostReplicas;
   private readonly writer: LogWriter;
   private readonly records: RecordWriter;
-  private readonly damagedRecords: Counter;
+  private readonly corruptRecords: Counter;
 
   constructor(
     private readonly deps: NodeLogStoreDeps,
@@ -72,11 +72,11 @@ export class NodeLogStore implements LogStore {
     this.diskFailures = DiskFailures.from(recovery.node.values.get(VALUE_DISK));
     this.writer = new LogWriter(deps, recovery.lastBatch);
     this.records = this.writer.records;
-    this.damagedRecords = deps.metrics.counter(
+    this.corruptRecords = deps.metrics.counter(
       'log_corrupt_records_total',
       'Log records that were corrupt when they were read back.',
     );
-    this.damagedRecords.inc(recovery.damagedRecords);
+    this.corruptRecords.inc(recovery.corruptRecords);
   }
 
   // --- Opening and closing ----------------------------------------------------------------------------------------
@@ -394,7 +394,7 @@ export class NodeLogStore implements LogStore {
     this.deps.generations.read(log.runOf(lo), lo, hi, bytesMax, (error, entries) => {
       // The log was truncated or replaced by a snapshot during the scan, or the group has a new replica.
       if (this.logs.get(group) !== log || lo <= log.truncatedIndex) return done(null, null);
-      if (error instanceof StorageError) this.damagedRecords.inc();
+      if (error instanceof StorageError) this.corruptRecords.inc();
       done(error, entries);
     });
   }

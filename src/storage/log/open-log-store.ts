@@ -198,7 +198,7 @@ function closeAll(closers: readonly Step[], done: Done, firstError: Error | null
 }
 
 function report(logger: Logger, recovery: Recovery): void {
-  if (recovery.damagedRecords > 0) logger.error('corrupt log records', { count: recovery.damagedRecords });
+  if (recovery.corruptRecords > 0) logger.error('corrupt log records', { count: recovery.corruptRecords });
   for (const { group, replica, suspect } of recovery.node.groups) {
     if (suspect !== null) logger.error('replica is suspect', { group, replica, reason: suspect });
   }

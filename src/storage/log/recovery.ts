@@ -46,7 +46,7 @@ export interface Recovery {
   readonly newSuspects: readonly { readonly group: GroupId; readonly reason: string }[];
   /** Whether this recovery found missing changes that could belong to any group. Also recorded in the first batch. */
   readonly hasNewLoss: boolean;
-  readonly damagedRecords: number;
+  readonly corruptRecords: number;
 }
 
 /** The data that was read from disk at startup. */
@@ -63,8 +63,8 @@ export class LogRecovery {
   private readonly values = new Map<string, Uint8Array>();
   /** The last batch before the first gap. */
   private lastReplayed: BatchNumber;
-  private damagedRecords = 0;
-  private damagedNodeRecord: string | null = null;
+  private corruptRecords = 0;
+  private corruptNodeRecord: string | null = null;
 
   constructor(
     private readonly found: LogFound,
@@ -96,8 +96,8 @@ export class LogRecovery {
         'LOG_MISSING',
         'the log is empty although data was written to it; it was probably removed or replaced',
       );
-    if (this.damagedNodeRecord === null) return null;
-    return new StorageError('CORRUPT_NODE_RECORD', `the node record "${this.damagedNodeRecord}" is corrupt`);
+    if (this.corruptNodeRecord === null) return null;
+    return new StorageError('CORRUPT_NODE_RECORD', `the node record "${this.corruptNodeRecord}" is corrupt`);
   }
 
   readonly firstIndexToVerify = (group: GroupId): LogIndex => this.groupOf(group).firstIndexToVerify;
@@ -134,7 +134,7 @@ export class LogRecovery {
       lastBatch: Math.max(this.lastReplayed, this.lastDurable, journal.batches.at(-1)?.number ?? 0),
       newSuspects,
       hasNewLoss: loss !== null,
-      damagedRecords: this.damagedRecords + damaged.size,
+      corruptRecords: this.corruptRecords + damaged.size,
     };
   }
 
@@ -182,7 +182,7 @@ export class LogRecovery {
     };
     // After a gap, entries and votes could contradict earlier data, but node values and tombstones are safe to replay.
     const ignore = (): void => undefined;
-    const afterDamage: JournalVisitor = {
+    const afterCorruption: JournalVisitor = {
       entry: ignore,
       hardState: ignore,
       clear: ignore,
@@ -200,7 +200,7 @@ export class LogRecovery {
       if (batch.number === this.lastReplayed + 1) {
         replayJournalBatch(batch, all);
         this.lastReplayed++;
-      } else if (this.lastDurable > this.lastReplayed) replayJournalBatch(batch, afterDamage);
+      } else if (this.lastDurable > this.lastReplayed) replayJournalBatch(batch, afterCorruption);
     }
     for (const [group, state] of hardStates) {
       writer.hardState(group, state);
@@ -215,13 +215,13 @@ export class LogRecovery {
     if (isReadable && at.kind === RecordKind.nodeValue && at.group === NODE_GROUP) {
       const found = this.reader.nodeValue(key, value);
       if (found) this.values.set(found.name, found.bytes);
-      else this.damagedNodeRecord ??= idOf(key.subarray(5));
+      else this.corruptNodeRecord ??= idOf(key.subarray(5));
       return;
     }
     if (isReadable && at.group !== NODE_GROUP && this.groupOf(at.group).onRecord(at, key, value)) return;
-    if (!isReadable) this.damagedNodeRecord ??= 'unreadable key';
-    else if (at.kind === RecordKind.tombstone) this.damagedNodeRecord ??= `tombstone of group ${at.group}`;
-    this.damagedRecords++;
+    if (!isReadable) this.corruptNodeRecord ??= 'unreadable key';
+    else if (at.kind === RecordKind.tombstone) this.corruptNodeRecord ??= `tombstone of group ${at.group}`;
+    this.corruptRecords++;
     // Keep a corrupt suspect record, because it still shows that the replica is suspect.
     if (at.kind !== RecordKind.suspect) this.state.delete(key);
   }
@@ -309,7 +309,7 @@ class GroupRecovery {
     isStateComplete: boolean,
   ): { group: RecoveredGroup; problem: string | null } {
     const { log } = this;
-    this.cutBeforeDamage(damaged);
+    this.truncateBeforeCorruption(damaged);
     const { truncatedIndex, truncatedTerm, lastIndex } = log;
     const lastTerm = log.runs.at(-1)?.term ?? truncatedTerm;
     const state = { term: 0, vote: 0, commit: 0, ...this.hardState };
@@ -376,7 +376,7 @@ class GroupRecovery {
     }
   }
 
-  private cutBeforeDamage(damaged: ReadonlyMap<Run, LogIndex>): void {
+  private truncateBeforeCorruption(damaged: ReadonlyMap<Run, LogIndex>): void {
     const { log } = this;
     let next = log.truncatedIndex + 1;
     let term = log.truncatedTerm;
@@ -385,13 +385,13 @@ class GroupRecovery {
       log.dropFrom(index);
     };
     for (const run of log.runs) {
-      const damagedIndex = damaged.get(run);
+      const corruptIndex = damaged.get(run);
       if (run.firstIndex !== next)
         return cut(next, `log entries ${next} to ${run.firstIndex - 1} are missing`);
       if (run.term < term)
         return cut(next, `the term decreases from ${term} to ${run.term} at log entry ${next}`);
-      if (damagedIndex !== undefined)
-        return cut(damagedIndex, `log entry ${damagedIndex} is missing or corrupt`);
+      if (corruptIndex !== undefined)
+        return cut(corruptIndex, `log entry ${corruptIndex} is missing or corrupt`);
       next = run.endIndex;
       term = run.term;
     }

@@ -97,7 +97,7 @@ test('databases behave like maps', () => {
       d.kv = loaded;
       d.kv.feed.restartAt(d.log.length, 1);
     }
-    const sizes = d.kv.databaseFigures().map(({ database, items }) => [database, items]);
+    const sizes = d.kv.databaseStats().map(({ database, items }) => [database, items]);
     expect(sizes).toEqual(
       [...model.databases.entries()].filter(([, { size }]) => size > 0).map(([n, { size }]) => [n, size]),
     );

@@ -99,8 +99,8 @@ class WrappedRaft implements Raft {
     this.inner.wake(isLeaderLost);
   }
 
-  loseLeader(patienceTicks: number): void {
-    this.inner.loseLeader(patienceTicks);
+  loseLeader(timeoutTicks: number): void {
+    this.inner.loseLeader(timeoutTicks);
   }
   tick(decide: boolean): void {
     this.inner.tick(decide);

@@ -217,7 +217,7 @@ class Run {
     this.orphans = new Orphans({ loop, cluster, network, truth: checkers.truth });
     this.feeds = new FeedReaders(this.cluster, marks, prng.stream('feeds'));
     this.createClients(prng.stream('clients'));
-    const clients = [...this.askers, ...this.checkingClients].map((c) => c.owner);
+    const clients = [...this.waiters, ...this.checkingClients].map((c) => c.owner);
     const plan = planFaults(prng.stream('faults'), swarm.kinds, swarm.faultsPerSecond, FAULTS_MS_MAX);
     const only = options.onlyFaults ?? null;
     this.faults = new Faults(
@@ -281,7 +281,7 @@ class Run {
 
   play(): void {
     this.birth();
-    for (const client of [...this.askers, ...this.checkingClients]) client.start();
+    for (const client of [...this.waiters, ...this.checkingClients]) client.start();
     this.faults.start();
     this.work();
     this.recover();
@@ -373,13 +373,13 @@ class Run {
 
   private recover(): void {
     this.faults.stop();
-    for (const asker of this.askers) asker.demandWrite();
+    for (const asker of this.waiters) asker.demandWrite();
     this.until(RECOVERY_MS_MAX, () => {
-      const waiting = this.askers.filter((c) => !c.wroteSince).length;
+      const waiting = this.waiters.filter((c) => !c.wroteSince).length;
       if (waiting > 0) return `${waiting} clients without a successful write after the repair`;
       return this.history.acknowledged >= STEPS_MIN ? null : `only ${this.history.acknowledged} acknowledged`;
     });
-    const clients = [...this.askers, ...this.checkingClients];
+    const clients = [...this.waiters, ...this.checkingClients];
     for (const client of clients) client.stop();
     this.until(RECOVERY_MS_MAX, () => (clients.every((c) => c.idle) ? null : 'requests without an answer'));
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster));
@@ -443,7 +443,7 @@ class Run {
   }
 
   /** The clients whose operations are recorded in the history. */
-  private get askers(): (SimConnection | SimSdkClient)[] {
+  private get waiters(): (SimConnection | SimSdkClient)[] {
     return [...this.connections, ...this.sdkClients];
   }
 

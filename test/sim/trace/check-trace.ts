@@ -332,8 +332,8 @@ class TraceCheck {
       replica.owed.push(answerText({ ...answer, type: 'MsgAppResp', reject: true, index: msg.index }));
       return;
     }
-    const isNews = terms.some((term, i) => log[msg.index + i] !== term);
-    if (isNews) {
+    const isUpdate = terms.some((term, i) => log[msg.index + i] !== term);
+    if (isUpdate) {
       const first = terms.findIndex((term, i) => log[msg.index + i] !== term);
       this.demand(msg.index + first >= replica.commit, 'what is committed stays');
       log.splice(msg.index + first, Infinity, ...terms.slice(first));

@@ -26,7 +26,7 @@ import type {
   ControlMethods,
   InitRequest,
   LogFields,
-  ProcessFigures,
+  ProcessStats,
   ReplicaObserver,
 } from '../../../src/ports/index.js';
 import type { Raft } from '../../../src/raft/index.js';
@@ -43,7 +43,7 @@ import { FakeHasher, MemoryAuditFiles } from '../../support/access.js';
 const INPUT_BYTES_MAX = 8 * 1024 * 1024;
 
 /** All nodes share one process, so a node has no process statistics of its own. */
-const SIMULATED_PROCESS: ProcessFigures = {
+const SIMULATED_PROCESS: ProcessStats = {
   processId: 1,
   operatingSystem: 'simulated',
   userCpuSeconds: 0,

@@ -67,7 +67,7 @@ class Logins {
   }
 
   unasked(host: string, subject = ''): string {
-    const outcome = this.access.logInUnasked({ protocol: 'grpc', address: `${host}:1`, subject });
+    const outcome = this.access.logInWithoutCredentials({ protocol: 'grpc', address: `${host}:1`, subject });
     return 'code' in outcome ? outcome.code : outcome.principal.name;
   }
 }

@@ -1,11 +1,11 @@
 /** A node remembers who requested deletions: which requests count in both APIs, and for how long. */
 import { expect, it } from 'vitest';
 
-import { ACTS, type AccessControl, type Login } from '../../../src/access/index.js';
+import { ACTIONS, type AccessControl, type Login } from '../../../src/access/index.js';
 import { RECENT_DELETIONS_MAX, RecentDeletions } from '../../../src/access/recent-deletions.js';
 import { OPEN_DEFAULT_USER } from '../../../src/access/user-table.js';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
-import { rightFor } from '../../../src/node/access/call-rights.js';
+import { permissionFor } from '../../../src/node/access/call-permissions.js';
 import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
 import { multibulk, RespHarness } from '../api/resp/resp-harness.js';
 
@@ -56,5 +56,5 @@ it('a gRPC delete counts, unless it is rejected', () => {
 });
 
 it('listing them needs its own permission', () => {
-  expect(rightFor('traceKey', { key: utf8('a'), shard: 1 })?.action).toBe(ACTS.traceKey);
+  expect(permissionFor('traceKey', { key: utf8('a'), shard: 1 })?.action).toBe(ACTIONS.traceKey);
 });

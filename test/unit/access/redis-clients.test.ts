@@ -1,7 +1,7 @@
 /** Users as Redis clients see them: logins, permissions, quotas, the ACL commands and the audit trail. */
 import { describe, expect, it } from 'vitest';
 
-import { ACTS, DATA_COMMANDS } from '../../../src/access/index.js';
+import { ACTIONS, DATA_COMMANDS } from '../../../src/access/index.js';
 import { passwordHasher } from '../../../src/adapters/index.js';
 import { commandNamed } from '../../../src/kv/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../api/resp/resp-harness.js';
@@ -138,7 +138,7 @@ describe('rights', () => {
   });
 
   it('gRPC operations have the categories of their Redis commands', () => {
-    for (const { name, categories } of Object.values(ACTS)) {
+    for (const { name, categories } of Object.values(ACTIONS)) {
       if (!name.startsWith('quorate|')) expect(categories, name).toEqual(commandNamed(name).categories);
     }
   });

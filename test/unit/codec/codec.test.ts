@@ -246,7 +246,7 @@ describe('memory frames', () => {
         queueBytes: 2 ** 39,
         strayBytes: 2 ** 38,
         evictableBytes: 2 ** 37,
-        isPressed: true,
+        isUnderPressure: true,
       },
       {
         group: 4,
@@ -258,7 +258,7 @@ describe('memory frames', () => {
         queueBytes: 0,
         strayBytes: 0,
         evictableBytes: 0,
-        isPressed: false,
+        isUnderPressure: false,
       },
     ];
     const report = { node: 2, bytesMax: 2 ** 42, itemsMax: 5, rows };

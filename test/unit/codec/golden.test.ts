@@ -72,7 +72,7 @@ const MEMORY: MemoryReport = {
       queueBytes: 5,
       strayBytes: 6,
       evictableBytes: 4,
-      isPressed: true,
+      isUnderPressure: true,
     },
   ],
 };

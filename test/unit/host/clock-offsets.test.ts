@@ -100,7 +100,7 @@ describe('long after a peer fell silent', () => {
     const clocks = heard(600, 1200);
     clocks.note(3, WALL + DAY + 1200, DAY);
     expect(clocks.isWrong(WALL + DAY, DAY)).toBe(false);
-    expect(clocks.isPeerWrong(3, WALL + DAY, DAY)).toBe(false);
+    expect(clocks.isPeerClockWrong(3, WALL + DAY, DAY)).toBe(false);
   });
 
   test('only the most recently silent peer counts, and none does if no other clock is reachable', () => {

@@ -33,7 +33,7 @@ export class ScratchColdStore implements ColdStore {
       put: (id, bytes) => void offsetsOf(id).set(id, this.append(bytes)),
       delete: (id) => void offsetsOf(id).delete(id),
       drop: () => void (maps = []),
-      reportDamage: (what) => this.fail(what),
+      reportCorruption: (what) => this.fail(what),
     };
   }
 

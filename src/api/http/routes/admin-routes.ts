@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 
-import type { Act } from '../../../access/index.js';
+import type { Action } from '../../../access/index.js';
 import { MalformedMessage, type JsonMessageType, type JsonSchema } from '../../../base/protobuf/index.js';
 import {
   BACKUP_METHODS,
@@ -44,7 +44,7 @@ export interface AdminRoute extends Route {
 export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
   return allCalls().flatMap((call) => {
     const { method, action, request } = call;
-    const right = deps.rightFor(method, { ...request.create(), action } as Request);
+    const right = deps.permissionFor(method, { ...request.create(), action } as Request);
     if (right === null) return [];
     // Each call of `traceClient` starts or extends a trace.
     const route = routeOf(call, method === 'traceClient' ? { ...right, isChange: true } : right);
@@ -72,7 +72,7 @@ function allCalls(): AdminCall[] {
 
 function routeOf(
   call: AdminCall,
-  { action, isChange }: { readonly action: Act; readonly isChange: boolean },
+  { action: required, isChange }: { readonly action: Action; readonly isChange: boolean },
 ): AdminRoute {
   const { method, action } = call;
   const words = action === undefined ? [method] : [method, action];
@@ -99,7 +99,7 @@ function routeOf(
     id: name.replaceAll(/[-/](.)/g, (_, letter: string) => letter.toUpperCase()),
     tag: 'Administration',
     summary: ADMIN_SUMMARIES[name] ?? `The control call ${words.join(', ')}`,
-    description: `Requires the permission +${action.name}. Omitted fields default to 0, false or empty.`,
+    description: `Requires the permission +${required.name}. Omitted fields default to 0, false or empty.`,
     ...(isGet ? { query: fields } : { body: fields }),
     responses: { 200: { description: "The cluster's response.", body: responseSchemaOf(call.response) } },
     run,
@@ -125,7 +125,7 @@ async function runCall(
   } catch (error) {
     throw error instanceof MalformedMessage ? invalidArgument(error.message) : error;
   }
-  if (isGet && deps.rightFor(method, request)?.isChange !== false)
+  if (isGet && deps.permissionFor(method, request)?.isChange !== false)
     throw invalidArgument('a GET must not change anything');
   const response = await callControl(deps.timers, session.control(atNode as number), method, request);
   const shown = call.response.decode(call.response.encode(response)) as Fields;

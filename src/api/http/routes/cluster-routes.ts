@@ -2,7 +2,7 @@
  * Routes for monitoring the whole cluster: its load, the doctor's findings, and a single stream with everything that
  * the console shows.
  */
-import { ACTS, type Permissions } from '../../../access/index.js';
+import { ACTIONS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
 import { COMMANDS } from '../../../kv/index.js';
 import { orFailure } from '../../../operations/cluster.js';
@@ -44,7 +44,7 @@ const whoamiRoute = (): Route => ({
   },
   serve({ deps, session }) {
     const { name, permissions } = session.login.principal;
-    const actions = [...Object.values(ACTS), ...COMMANDS.filter(({ id }) => id !== 0)];
+    const actions = [...Object.values(ACTIONS), ...COMMANDS.filter(({ id }) => id !== 0)];
     const allowed = actions.filter((action) => permissions.allows(action));
     return Promise.resolve(
       jsonResponse({ user: name, permissions: allowed.map((action) => action.name), node: deps.nodeId() }),
@@ -56,7 +56,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
   const load = new ClusterLoad(deps);
   const findings = new RecentFindings();
   const readLoad = async ({ session }: RouteCall, span: LoadSpan): Promise<object> => {
-    demand(session, ACTS.metrics);
+    demand(session, ACTIONS.metrics);
     return load.read(span);
   };
   const spanOf = ({ query }: RouteCall): LoadSpan =>
@@ -70,7 +70,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       id: 'load',
       tag: 'Cluster',
       summary: 'Read the request rates, latency, memory and disk usage of all nodes',
-      description: `Requires the permission +${ACTS.metrics.name}. Each sample covers two seconds.`,
+      description: `Requires the permission +${ACTIONS.metrics.name}. Each sample covers two seconds.`,
       query: object({}, historyField()),
       responses: { 200: { description: "The cluster's load.", body: loadSchema() } },
       serve: async (call) => jsonResponse(await readLoad(call, spanOf(call))),
@@ -81,7 +81,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       id: 'loadHour',
       tag: 'Cluster',
       summary: "Read the last hour's load",
-      description: `Requires the permission +${ACTS.metrics.name}. Each sample covers 20 seconds. A node loses its history when it restarts.`,
+      description: `Requires the permission +${ACTIONS.metrics.name}. Each sample covers 20 seconds. A node loses its history when it restarts.`,
       responses: { 200: { description: "The cluster's load.", body: loadSchema() } },
       serve: async (call) => jsonResponse(await readLoad(call, 'hour')),
     },
@@ -198,7 +198,7 @@ function doctorRoute(findings: RecentFindings): Route {
     id: 'doctor',
     tag: 'Cluster',
     summary: 'Diagnose the cluster, and get the commands that fix its problems',
-    description: `Requires the permissions +${ACTS.status.name} and +${ACTS.metrics.name}. Reads the status and metrics of every node, and caches the findings for two seconds.`,
+    description: `Requires the permissions +${ACTIONS.status.name} and +${ACTIONS.metrics.name}. Reads the status and metrics of every node, and caches the findings for two seconds.`,
     responses: {
       200: {
         description: 'The findings.',
@@ -220,7 +220,7 @@ interface Examination {
  * can include.
  */
 export class RecentFindings {
-  private readonly byRights = new WeakMap<Permissions, Examination>();
+  private readonly byPermissions = new WeakMap<Permissions, Examination>();
 
   constructor(private readonly findingsOf = examineLazily) {}
 
@@ -229,10 +229,10 @@ export class RecentFindings {
       deps: { clock },
       session,
     } = caller;
-    demand(session, ACTS.status);
-    demand(session, ACTS.metrics);
+    demand(session, ACTIONS.status);
+    demand(session, ACTIONS.metrics);
     const { permissions } = session.login.principal;
-    const recent = this.byRights.get(permissions);
+    const recent = this.byPermissions.get(permissions);
     const shared = recent !== undefined && clock.monoMs() < recent.untilMs ? await recent.shared : null;
     if (shared !== null) return shared;
     let isRefused = false;
@@ -248,7 +248,7 @@ export class RecentFindings {
         )
         .finally(() => (examination.untilMs = clock.monoMs() + FINDINGS_KEPT_MS)),
     };
-    this.byRights.set(permissions, examination);
+    this.byPermissions.set(permissions, examination);
     return own;
   }
 }

@@ -2,7 +2,7 @@
  * Routes for backups, restores, exports, imports and the other jobs (../data-jobs.ts). Their data travels in the
  * request or response body.
  */
-import { ACTS } from '../../../access/index.js';
+import { ACTIONS } from '../../../access/index.js';
 import { must } from '../../../base/index.js';
 import { commandNamed, DATABASE_COUNT } from '../../../kv/index.js';
 import { BACKUP_STATUS } from '../../../ports/index.js';
@@ -80,7 +80,7 @@ const lastBackupRoute = (): Route => ({
   id: 'lastBackup',
   tag: 'Data',
   summary: 'Read when the last backup started, and whether it is too old',
-  description: `Requires the permission +${ACTS.status.name}.`,
+  description: `Requires the permission +${ACTIONS.status.name}.`,
   responses: {
     200: {
       description: '`last` is null if there has been no backup.',
@@ -128,7 +128,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'backup',
-        permissions: [ACTS.backup, ACTS.status],
+        permissions: [ACTIONS.backup, ACTIONS.status],
         file: { contentType: FILE_TYPES.archive, name: 'quorate-backup.tar' },
       },
       {
@@ -143,7 +143,7 @@ export function dataRoutes(): Route[] {
     ),
     lastBackupRoute(),
     routeOf(
-      { name: 'restore', permissions: [ACTS.restore, ACTS.status] },
+      { name: 'restore', permissions: [ACTIONS.restore, ACTIONS.status] },
       {
         method: 'PUT',
         path: `${ADMIN_PATH}restore`,
@@ -173,7 +173,7 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'abortRestore', permissions: [ACTS.restore, ACTS.status], movesData: false },
+      { name: 'abortRestore', permissions: [ACTIONS.restore, ACTIONS.status], movesData: false },
       {
         method: 'POST',
         path: `${ADMIN_PATH}restore/abort`,
@@ -213,7 +213,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'import',
-        permissions: [commandNamed('set'), commandNamed('scan'), ACTS.status, ACTS.readSettings],
+        permissions: [commandNamed('set'), commandNamed('scan'), ACTIONS.status, ACTIONS.readSettings],
       },
       {
         method: 'PUT',
@@ -244,7 +244,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'promote',
-        permissions: [ACTS.changeSettings, ACTS.readSettings, ACTS.status],
+        permissions: [ACTIONS.changeSettings, ACTIONS.readSettings, ACTIONS.status],
         movesData: false,
       },
       {
@@ -298,7 +298,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'supportBundle',
-        permissions: [ACTS.debug, ACTS.status],
+        permissions: [ACTIONS.debug, ACTIONS.status],
         file: { contentType: FILE_TYPES.gzip, name: 'quorate-support.tar.gz' },
       },
       {

@@ -1,5 +1,5 @@
 /** The route that explains where a key is stored, or why it is missing (operations/explain.ts). */
-import { ACTS, type Act } from '../../../access/index.js';
+import { ACTIONS, type Action } from '../../../access/index.js';
 import type { Explanation } from '../../../operations/explain.js';
 import { describeRule } from '../../../settings/rules/index.js';
 import { HttpJob, requireMember } from '../jobs.js';
@@ -64,9 +64,9 @@ export const explainRoute = (): Route => ({
     const { deps, session, key } = call;
     requireMember(deps);
     const { explain } = await import('../data-jobs.js');
-    const lacking = (action: Act): string | null =>
+    const lacking = (action: Action): string | null =>
       session.login.principal.permissions.allows(action) ? null : action.name;
-    const lacks = { rules: lacking(ACTS.readSettings), trace: lacking(ACTS.traceKey) };
+    const lacks = { rules: lacking(ACTIONS.readSettings), trace: lacking(ACTIONS.traceKey) };
     const job = new HttpJob(call, deps.logger, null);
     const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });
     return jsonResponse(responseOf(await explaining.finally(() => job.close())));

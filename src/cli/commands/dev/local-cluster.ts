@@ -96,8 +96,8 @@ async function prepare(options: DevOptions): Promise<Prepared> {
   const decided = decideShape(asked, kept, options.data);
   if (!decided.ok) return { ...decided, exitCode: EXIT_CODES[decided.kind] };
   const nodes = planNodes(options, decided.shape.nodes);
-  const misfit = checkPorts(nodes);
-  if (misfit !== null) return { ...misfit, exitCode: EXIT_CODES.usage };
+  const portProblem = checkPorts(nodes);
+  if (portProblem !== null) return { ...portProblem, exitCode: EXIT_CODES.usage };
   const taken = await findPortInUse(nodes);
   if (taken !== null) return { ...taken, exitCode: EXIT_CODES.port_in_use };
   if (options.fresh && folder.kind === 'ours') wipeFolder(options.data);

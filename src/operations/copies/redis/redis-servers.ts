@@ -296,7 +296,7 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
     } while (cursor !== '0');
     const doubt = doubtOf(seen, before, await censusOf(connection, database));
     const place = `database ${database} of ${connection.address}`;
-    target.tally.setDoubt(place, doubt && `keys may be missing from ${place}: ${doubt}`);
+    target.tally.setWarning(place, doubt && `keys may be missing from ${place}: ${doubt}`);
   }
 }
 
@@ -321,7 +321,7 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
     }
     if (size !== 0) databases.add(database);
   }
-  target.tally.setDoubt(`databases of ${connection.address}`, doubt);
+  target.tally.setWarning(`databases of ${connection.address}`, doubt);
   return [...databases].filter((database) => target.wants(database));
 }
 

@@ -70,7 +70,7 @@ export class RedisSource implements Source {
     const reportUpstream = (): void => {
       const { upstream } = servers;
       const doubt = `the source is a replica of ${upstream} and may be missing the latest writes; follow the primary instead`;
-      mirror.target.tally.setDoubt('replica', upstream !== null && this.options.follows ? doubt : null);
+      mirror.target.tally.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
     };
     reportUpstream();
     // If a primary has disappeared, it may have had changes that were never read.

@@ -42,7 +42,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
         backlog: 0,
         pass: () => note('pass'),
         signal: note,
-        tellServerReady: () => void told.add(order.number),
+        notifyServerReady: () => void told.add(order.number),
       };
       running.set(order.number, { process, events });
       note('start');

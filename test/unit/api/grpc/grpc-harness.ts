@@ -170,7 +170,7 @@ export class GrpcHarness {
     });
     this.access = createAccess(this.time, this.metrics, this.auditFiles);
     const onLoginEnded = (why: string): void => guard.end(why);
-    const login = this.access.logInUnasked({
+    const login = this.access.logInWithoutCredentials({
       protocol: 'grpc',
       address: '127.0.0.1:1',
       subject: '',

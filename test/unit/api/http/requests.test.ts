@@ -13,7 +13,7 @@ import { base64, binary, flag, integer, list, object } from '../../../../src/api
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
 import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/cluster-routes.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
-import { rightFor } from '../../../../src/node/access/call-rights.js';
+import { permissionFor } from '../../../../src/node/access/call-permissions.js';
 import type { FactSources } from '../../../../src/operations/doctor.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
 import { FakeCaller } from '../../../support/access.js';
@@ -73,7 +73,7 @@ describe('the guard', () => {
 });
 
 it('G3 changes log levels on POST, but not on GET', async () => {
-  const deps = { rightFor, timers: { soon: (run: () => void) => run() } } as unknown as HttpApiDeps;
+  const deps = { permissionFor, timers: { soon: (run: () => void) => run() } } as unknown as HttpApiDeps;
   const asked: unknown[] = [];
   const control = (_method: string, request: object, reply: (...answer: unknown[]) => void): void => {
     asked.push(request);

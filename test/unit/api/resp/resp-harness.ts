@@ -206,7 +206,7 @@ export class FakeNode implements NodeOperations {
       nodeId: 3,
       clusterId: 'c1',
       uptimeSeconds: 90_000.5,
-      processFigures: {
+      processStats: {
         processId: 77,
         operatingSystem: 'Linux 6.1.0 x86_64',
         userCpuSeconds: 1.5,

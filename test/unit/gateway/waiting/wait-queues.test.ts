@@ -47,7 +47,7 @@ test('the messages are those of the golden file', () => {
   call('RPUSH q x');
   tickets.leave(ticket);
   const sent = buses.sent
-    .filter(({ topic }) => topic >= BusTopic.ticketPark && topic <= BusTopic.ticketNews)
+    .filter(({ topic }) => topic >= BusTopic.ticketPark && topic <= BusTopic.ticketUpdate)
     .map(({ topic, bytes }) => [topic, Buffer.from(bytes).toString('hex')]);
   const golden = JSON.parse(
     readFileSync(new URL('../../../golden/bus-tickets-v1.json', import.meta.url), 'utf8'),

@@ -55,7 +55,7 @@ test("each database's statistics reflect its own items", () => {
   runIn(d, 2, cmd.many('del', ['passing']));
   runIn(d, 15, cmd.set('key-0', 'now for ever'));
   runIn(d, 15, cmd.expire('key-1', { px: 1_000_000 }));
-  expect(d.kv.databaseFigures()).toEqual([
+  expect(d.kv.databaseStats()).toEqual([
     { database: 0, items: 100, expiringItems: 25, averageExpiryMs: d.nowMs },
     { database: 1, items: 101, expiringItems: 26, averageExpiryMs: d.nowMs },
     { database: 15, items: 115, expiringItems: 29, averageExpiryMs: d.nowMs + Math.round(1_000_000 / 29) },

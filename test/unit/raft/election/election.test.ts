@@ -125,7 +125,7 @@ test('E16 a replica that hears from its leader ignores vote requests, except on 
   expect(grants(raft)).toEqual([3]);
 });
 
-test('a follower whose leader’s process has exited votes for others at once, and campaigns after `patienceTicks`', () => {
+test('a follower whose leader’s process has exited votes for others at once, and campaigns after `timeoutTicks`', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.step(makeMessage('heartbeat', { from: 2 }));
   settle(raft);

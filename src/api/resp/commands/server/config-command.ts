@@ -1,7 +1,7 @@
 /**
  * The CONFIG command, which shows settings under their Redis names, and changes those that can be changed at run time.
  */
-import { ACTS } from '../../../../access/index.js';
+import { ACTIONS } from '../../../../access/index.js';
 import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
 import {
   Outcome,
@@ -72,9 +72,9 @@ function runSet(c: CommandContext): void {
     const value = textOf(args, i + 1, VALUE_BYTES_MAX);
     if (args.end(i + 1) - args.start(i + 1) > VALUE_BYTES_MAX)
       return c.replyErrorBytes(failedText(name, 'the value is too long'));
-    if (name === 'requirepass' && c.client.user?.permissions.allows(ACTS.changeAccess) !== true) {
+    if (name === 'requirepass' && c.client.user?.permissions.allows(ACTIONS.changeAccess) !== true) {
       return c.replyError(
-        `NOPERM this user has no permissions to run the '${ACTS.changeAccess.name}' command`,
+        `NOPERM this user has no permissions to run the '${ACTIONS.changeAccess.name}' command`,
       );
     }
     const problem = values.has(name) ? 'duplicate parameter' : problemOfName(server, name, value);

@@ -68,9 +68,9 @@ function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['quorate_version', facts.version],
     ['quorate_node_id', facts.nodeId],
     ['quorate_cluster_id', facts.clusterId],
-    ['os', facts.processFigures.operatingSystem],
+    ['os', facts.processStats.operatingSystem],
     ['arch_bits', 64],
-    ['process_id', facts.processFigures.processId],
+    ['process_id', facts.processStats.processId],
     ['run_id', runId],
     ['tcp_port', portOf(c)],
     ['server_time_usec', Math.floor(clock.wallMs() * 1000)],
@@ -108,7 +108,7 @@ function clientRows({ c }: InfoSource): readonly InfoRow[] {
 }
 
 function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
-  const { processFigures: figures, memory } = facts;
+  const { processStats: figures, memory } = facts;
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const scripts = c.server.scripts.figures;
   const fragmentation = figures.residentBytes / Math.max(1, figures.allocatedBytes);
@@ -238,7 +238,7 @@ function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
 }
 
 function cpuRows({ facts }: InfoSource): readonly InfoRow[] {
-  const { systemCpuSeconds, userCpuSeconds } = facts.processFigures;
+  const { systemCpuSeconds, userCpuSeconds } = facts.processStats;
   return [
     ['used_cpu_sys', systemCpuSeconds.toFixed(6)],
     ['used_cpu_user', userCpuSeconds.toFixed(6)],

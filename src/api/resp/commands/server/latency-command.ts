@@ -17,7 +17,7 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
-import { BOUNDS_MICROS, type CommandFigures, type LatencySeries } from '../../statistics.js';
+import { BOUNDS_MICROS, type CommandStats, type LatencySeries } from '../../statistics.js';
 
 /** The bound that is reported for calls that exceed the last bucket. */
 const BEYOND_MICROS = 10 * (BOUNDS_MICROS.at(-1) as number);
@@ -125,7 +125,7 @@ function runHistogram(c: CommandContext): void {
 }
 
 /** Returns cumulative counts, omitting empty buckets. */
-function histogramOf({ counts }: CommandFigures): (readonly [bound: number, count: number])[] {
+function histogramOf({ counts }: CommandStats): (readonly [bound: number, count: number])[] {
   const rows: [number, number][] = [];
   let sum = 0;
   for (const [at, count] of counts.entries()) {

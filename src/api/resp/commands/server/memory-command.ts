@@ -26,7 +26,7 @@ interface Row {
   readonly isWhole: boolean;
 }
 
-function rowsOf({ memory, processFigures: figures, databases }: NodeFacts): Row[] {
+function rowsOf({ memory, processStats: figures, databases }: NodeFacts): Row[] {
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const keys = databases.reduce((sum, database) => sum + database.keys, 0);
   const whole = (name: string, value: number): Row => ({ name, value, isWhole: true });

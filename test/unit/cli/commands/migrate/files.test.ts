@@ -196,7 +196,7 @@ describe('an RDB file', () => {
       rdbOf(names.map((key) => `\x00${String.fromCharCode(key.length)}${key}\x01v`).join(''));
     const isInDoubt = async (bytes: Buffer): Promise<boolean> => {
       let found = false;
-      await checkEntries(entriesOf('it', Readable.from([bytes]), (_, isDoubt) => (found ||= isDoubt)));
+      await checkEntries(entriesOf('it', Readable.from([bytes]), (_, isWarning) => (found ||= isWarning)));
       return found;
     };
     const third = keys.filter((key) => slotOfKey(Buffer.from(key)) <= 5460);

@@ -71,7 +71,7 @@ export class ExpiryReaper implements CommandSink {
  * exceed their limits (docs/decisions/0047-rules-by-prefix.md). Only one command is in flight at a time, and the rules
  * are served round-robin. This class also promotes cold items.
  */
-export class RuleUpkeep implements CommandSink {
+export class RuleMaintenance implements CommandSink {
   private inFlight = false;
   private turn = 0;
   /** Rules whose last search found few items to evict. Each tick unpauses the rule that has waited longest. */

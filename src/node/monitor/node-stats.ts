@@ -30,7 +30,7 @@ const NAME_LENGTH_MAX = 128;
 
 const SLOT_USES_MS = 300_000;
 
-export interface NodeFiguresDeps {
+export interface NodeStatsDeps {
   readonly nodeId: NodeId;
   readonly view: Pick<ClusterView, 'map'>;
   readonly clock: Clock;
@@ -45,8 +45,8 @@ export interface NodeFiguresDeps {
   readonly transactions: TransactionWatch;
 }
 
-export class NodeFigures {
-  constructor(private readonly deps: NodeFiguresDeps) {}
+export class NodeStats {
+  constructor(private readonly deps: NodeStatsDeps) {}
 
   topKeys(withBigKeys: boolean, done: (response: TopKeysResponse) => void): void {
     const { sampling, bigKeys, view } = this.deps;

@@ -27,7 +27,7 @@ interface LaterStart {
   readonly isFromNodeItself: boolean;
 }
 
-export class PeerBook {
+export class PeerRegistry {
   /** The nodes that this node has links to, and until when: Infinity for members, and a deadline for removed nodes. */
   private readonly linked = new Map<NodeId, MonoMs>();
   private readonly closed = new Set<NodeId>();

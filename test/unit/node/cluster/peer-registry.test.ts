@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { AddressRecord } from '../../../../src/codec/index.js';
 import type { NodeState } from '../../../../src/meta/index.js';
-import { PeerBook } from '../../../../src/node/cluster/peer-book.js';
+import { PeerRegistry } from '../../../../src/node/cluster/peer-registry.js';
 import { makeAddresses, makeState } from '../../../support/loop/meta.js';
 
 const STATE = makeState(3);
@@ -10,9 +10,9 @@ function withThird(state: NodeState): typeof STATE {
   return { ...STATE, nodes: STATE.nodes.map((node) => (node.id === 3 ? { ...node, state } : node)) };
 }
 
-function bookOf(): { book: PeerBook; told: string[] } {
+function bookOf(): { book: PeerRegistry; told: string[] } {
   const told: string[] = [];
-  const book = new PeerBook(
+  const book = new PeerRegistry(
     { node: 1, bootNumber: 1, addresses: makeAddresses(1) },
     {
       setAddress: (node, address) => void told.push(`${node} at ${address}`),
@@ -113,7 +113,7 @@ test('E154 a node that answered at another node’s address is called there unti
 
 test('E153 a node announces its address for as long as the meta group’s state has a different one', () => {
   const { addresses } = elsewhere(1, 2);
-  const book = new PeerBook(
+  const book = new PeerRegistry(
     { node: 1, bootNumber: 2, addresses },
     { setAddress: () => undefined, setLastStart: () => undefined },
   );

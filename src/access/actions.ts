@@ -2,11 +2,11 @@
  * The permissions for administration over gRPC and HTTP. Each is named after the equivalent Redis command, or else as a
  * subcommand of `quorate`. Permissions for key operations come from the command registry.
  */
-import type { Act } from '../kv/acl/index.js';
+import type { Action } from '../kv/acl/index.js';
 
-const administrative = (name: string): Act => ({ name, categories: ['admin', 'slow', 'dangerous'] });
+const administrative = (name: string): Action => ({ name, categories: ['admin', 'slow', 'dangerous'] });
 
-export const ACTS = {
+export const ACTIONS = {
   readSettings: administrative('config|get'),
   changeSettings: administrative('config|set'),
   listClients: { name: 'client|list', categories: ['admin', 'slow', 'dangerous', 'connection'] },
@@ -32,4 +32,4 @@ export const ACTS = {
   /** Reads nodes' logs and settings, changes log levels, profiles nodes and traces clients. */
   debug: administrative('quorate|debug'),
   upgrade: administrative('quorate|upgrade'),
-} as const satisfies Record<string, Act>;
+} as const satisfies Record<string, Action>;
