@@ -52,29 +52,50 @@ function unescapeBytes(text: string): number[] {
 /** Limits that keep the page responsive. */
 const ITEMS_SHOWN_MAX = 1000;
 const STRING_BYTES_SHOWN_MAX = 16 * 1024;
+const REPLY_CHARACTERS_SHOWN_MAX = 256 * 1024;
+/** What an item's label and line break count toward that limit. */
+const ITEM_CHARACTERS = 16;
+
+/** The characters that a reply may still use. All of its nested collections share them. */
+interface Budget {
+  characters: number;
+}
 
 export function formatReply(reply: Reply): string {
+  return formatWithin({ characters: REPLY_CHARACTERS_SHOWN_MAX }, reply);
+}
+
+function formatWithin(budget: Budget, reply: Reply): string {
   const { type, value = '', items } = reply;
-  if (items !== undefined) return formatItems(type, items);
-  if (type === 'string') return formatString(reply);
-  if (type === 'status') return value;
-  return `(${type}) ${value}`.trimEnd();
+  budget.characters -= ITEM_CHARACTERS;
+  if (items !== undefined) return formatItems(budget, type, items);
+  const text = type === 'string' ? formatString(reply) : type === 'status' ? value : `(${type}) ${value}`.trimEnd();
+  budget.characters -= text.length;
+  return text;
 }
 
 function formatString({ value, valueBase64 = '' }: Reply): string {
   const bytes = value === undefined ? bytesOfBase64(valueBase64) : bytesOfText(value);
-  const shown = [...bytes.subarray(0, STRING_BYTES_SHOWN_MAX)].flatMap((byte) => {
+  let end = STRING_BYTES_SHOWN_MAX;
+  // Text that is cut inside a character would be displayed as binary data.
+  while (value !== undefined && ((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
+  const shown = [...bytes.subarray(0, end)].flatMap((byte) => {
     const letter = Object.keys(ESCAPES).find((key) => ESCAPES[key]?.charCodeAt(0) === byte);
     if (letter !== undefined) return [...bytesOfText(`\\${letter}`)];
     return '"\\'.includes(String.fromCharCode(byte)) ? [0x5c, byte] : byte;
   });
-  const rest = bytes.length - STRING_BYTES_SHOWN_MAX;
+  const rest = bytes.length - end;
   return `"${printable(Uint8Array.from(shown))}"${rest > 0 ? ` … (${rest} more bytes)` : ''}`;
 }
 
-function formatItems(type: string, items: readonly Reply[]): string {
+function formatItems(budget: Budget, type: string, items: readonly Reply[]): string {
   if (items.length === 0) return `(empty ${type === 'map' ? 'hash' : type})`;
-  const texts = items.slice(0, ITEMS_SHOWN_MAX).map(formatReply);
+  const texts: string[] = [];
+  for (const item of items.slice(0, ITEMS_SHOWN_MAX)) {
+    const isValueOfField = type === 'map' && texts.length % 2 === 1;
+    if (budget.characters <= 0 && !isValueOfField) break;
+    texts.push(formatWithin(budget, item));
+  }
   const rows = type === 'map' ? texts.flatMap((text, i) => (i % 2 === 0 ? `${text} => ${texts[i + 1]}` : [])) : texts;
   const mark = type === 'map' ? '#' : type === 'set' ? '~' : ')';
   const lines = rows.map((row, i) => {

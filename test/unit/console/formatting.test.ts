@@ -1,6 +1,6 @@
 /** The console's pure functions: command parsing, reply and value formatting, and setting units. */
 import { expect, it } from 'vitest';
-import { formatReply, isDestructive, parseCommand } from '../../../console/data/commands.js';
+import { formatReply, isDestructive, parseCommand, type Reply } from '../../../console/data/commands.js';
 import { formatValue } from '../../../console/data/js-value.js';
 import { withUnit } from '../../../console/data/setting-units.js';
 import { COMMANDS } from '../../../src/kv/index.js';
@@ -55,6 +55,18 @@ it('formats replies like redis-cli', () => {
   expect(formatReply({ type: 'array', items: Array(1005).fill({ type: 'nil' }) })).toMatch(
     /\(5 more items\)$/,
   );
+});
+
+it('limits the total output of a large reply, and cuts text between characters', () => {
+  const listOf = (item: Reply, type = 'array'): Reply => ({ type, items: Array(1000).fill(item) });
+  const long = { type: 'string', value: 'x'.repeat(16_000) };
+  for (const reply of [listOf(long), listOf(long, 'map'), listOf(listOf({ type: 'nil' }))]) {
+    const output = formatReply(reply);
+    expect(output.length).toBeLessThan(400_000);
+    expect(output).toMatch(/\(\d+ more items\)$/);
+    expect(output).not.toContain('undefined');
+  }
+  expect(formatReply({ type: 'string', value: '€'.repeat(6000) })).toMatch(/^"€+" … \(1617 more bytes\)$/);
 });
 
 it('asks for confirmation before every write, except those that only add or update part of a key', () => {
