@@ -17,7 +17,10 @@ export interface ElectionOptions {
 }
 
 export interface CampaignOptions {
-  /** How long to wait to be elected. Default: no limit. */
+  /**
+   * How long to wait to be elected. Default: no limit. During an outage, the last attempt can take longer, because each
+   * of its requests has the client's default deadline.
+   */
   readonly wait?: Duration;
   /** Ends the campaign with the signal's reason. It has no effect once the candidate is elected. */
   readonly signal?: AbortSource;

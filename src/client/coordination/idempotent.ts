@@ -2,7 +2,7 @@
  * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
  * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
  */
-import { QuorateError } from '../../base/index.js';
+import { copyBytes, QuorateError } from '../../base/index.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -42,7 +42,7 @@ export async function idempotent<T>(
   checkOptions(options, [...CALL_OPTIONS, 'ttl', 'wait', 'lease']);
   const ttlMs = parseDuration('ttl', options?.ttl ?? TTL_MS_DEFAULT);
   const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
-  const bytes = encodeKey(key).slice();
+  const bytes = copyBytes(encodeKey(key));
   const lease = new Lease(deps, bytes, readLeaseTtl('lease', options?.lease));
   const polling = Polling.of(deps, waitMs, options);
   const call = sharedDeadlineIfGiven(deps, options);

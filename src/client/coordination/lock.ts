@@ -3,14 +3,14 @@
  * fencing token.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
+import { copyBytes, equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
 import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
-import { CALL_OPTIONS, callOptionsOf, type CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, callOptionsOf, DEADLINE_MS_MAX, type CallOptions } from '../client-options.js';
 import { clientIsClosed, isWrongType } from '../connections/operation.js';
 import { drawLockValue, encodeKey, withHolder, type Key } from '../keys-and-values.js';
 import {
@@ -121,7 +121,7 @@ async function acquire(
   options: TryLockOptions | undefined,
   polling: Polling,
 ): Promise<Lock | undefined> {
-  const lease = new Lease(deps, encodeKey(key).slice(), readLeaseTtl('ttl', options?.ttl));
+  const lease = new Lease(deps, copyBytes(encodeKey(key)), readLeaseTtl('ttl', options?.ttl));
   const call = sharedDeadlineIfGiven(deps, options);
   // Waiting callers poll with reads, because writes would go through the log.
   for (
@@ -271,6 +271,8 @@ export class Lease {
 
   private holdFor(fromMs: MonoMs, ttlMs: number): void {
     const { clock, waits, events } = this.deps;
+    // The client may have been closed since the read's reply arrived. No timer or listener would then fire the signal.
+    if (waits.isClosed) return this.abort(clientIsClosed());
     this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
     const nowMs = clock.monoMs();
     const expired = new QuorateError(
@@ -291,7 +293,8 @@ export class Lease {
   private async renew(): Promise<void> {
     const { clock, waits } = this.deps;
     try {
-      await this.writeAndRead({ deadline: Math.max(1, Math.ceil(this.heldUntil - clock.monoMs())) });
+      const leftMs = Math.max(1, Math.ceil(this.heldUntil - clock.monoMs()));
+      await this.writeAndRead({ deadline: Math.min(leftMs, DEADLINE_MS_MAX) });
       if (this.version === 0)
         this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted or has expired'));
     } catch {

@@ -22,7 +22,7 @@ import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock }
 const PERMITS_MAX = 1024;
 
 /**
- * Each client's searches in flight, by semaphore. Waiting callers share a search, because one search per caller would
+ * Each client's searches in flight, by semaphore. Callers share a search, because one search per caller would
  * overload the client.
  */
 const searchesByClient = new WeakMap<ClientDeps, Map<string, Promise<Uint8Array[]>>>();
@@ -55,28 +55,49 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   const permits = readInteger('permits', options?.permits, 1, PERMITS_MAX);
   const ttlMs = readLeaseTtl('ttl', options.ttl);
   const keys = Array.from({ length: permits }, (_, index) => permitKeyOf(name, index));
+  const searchId = `${permits} ${name}`;
+  const searches = searchesByClient.get(deps) ?? new Map<string, Promise<Uint8Array[]>>();
+  searchesByClient.set(deps, searches);
 
-  async function findFree(call: CallOptions): Promise<Uint8Array[]> {
-    const ttls = await Promise.all(keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))));
-    return keys.filter((_, index) => ttls[index] === null);
+  /** Has the client's default deadline and no signal, because it doesn't belong to any one caller. */
+  function startSearch(): Promise<Uint8Array[]> {
+    const search = Promise.all(keys.map((key) => deps.runner.run('semaphore', {}, () => ttlCall(key))))
+      .then((ttls) => keys.filter((_, index) => ttls[index] === null))
+      .finally(() => searches.delete(searchId));
+    searches.set(searchId, search);
+    return search;
   }
 
-  /** All callers get the same array, and remove the keys that they try. */
-  function findFreeTogether(call: CallOptions): Promise<Uint8Array[]> {
-    const ownDeadline = sharedDeadline(deps, call);
-    const searches = searchesByClient.get(deps) ?? new Map<string, Promise<Uint8Array[]>>();
-    searchesByClient.set(deps, searches);
-    const id = `${permits} ${name}`;
-    const search = searches.get(id) ?? findFree({}).finally(() => searches.delete(id));
-    searches.set(id, search);
-    return beforeDeadline(deps, ownDeadline, 'a permit', search);
+  /**
+   * Returns the keys of the free permits. All callers get the same array, and remove the keys that they try. With
+   * `isFresh`, the result comes from a search that started after this call.
+   */
+  async function findFree(given: CallOptions, isFresh: boolean): Promise<Uint8Array[]> {
+    const call = sharedDeadline(deps, given);
+    const earlier = isFresh ? searches.get(searchId) : undefined;
+    if (earlier !== undefined)
+      await beforeDeadline(
+        deps,
+        call,
+        'a permit',
+        earlier.catch(() => undefined),
+      );
+    for (;;) {
+      try {
+        return await beforeDeadline(deps, call, 'a permit', searches.get(searchId) ?? startSearch());
+      } catch (error) {
+        // The search may have timed out before this caller's deadline.
+        const hasTimeLeft = call.deadline > 1 && call.signal?.aborted !== true;
+        if (!hasTimeLeft || !QuorateError.is(error) || error.code !== 'DEADLINE_EXCEEDED') throw error;
+      }
+    }
   }
 
   async function take(polling: Polling, given: CallOptions | undefined): Promise<Lock | undefined> {
     const call = sharedDeadlineIfGiven(deps, given);
     do {
-      // A caller that doesn't wait needs a fresh result.
-      const free = await (polling.waitMs === 0 ? findFree(call) : findFreeTogether(call));
+      // A caller that doesn't wait must see every permit that was released before its call.
+      const free = await findFree(call, polling.waitMs === 0);
       // Random order, so that concurrent callers rarely compete for the same permit.
       while (free.length > 0) {
         const [key] = free.splice(deps.entropy.u32() % free.length, 1);

@@ -5,7 +5,7 @@
  * has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
+import { copyBytes, EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   decodeEntry,
   EntryKind,
@@ -403,7 +403,9 @@ function textOf(key: Uint8Array): string {
 
 function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {
   if (given === undefined) return [];
-  return (Array.isArray(given) ? (given as unknown[]) : [given]).map((key) => encodeKey(key, name).slice());
+  return (Array.isArray(given) ? (given as unknown[]) : [given]).map((key) =>
+    copyBytes(encodeKey(key, name)),
+  );
 }
 
 function bytesOf({ event }: Item): number {

@@ -1,9 +1,12 @@
 /** Locks, limits, idempotent calls, updates and transactions, with several processes on real nodes in simulated time. */
 import { describe, expect, test } from 'vitest';
+import { ConnectedClient } from '../../../src/client/cache-client.js';
+import { lock as takeLock } from '../../../src/client/coordination/lock.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { all, gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 const PATIENT = { deadline: '60s' } as const;
+const DAY_MS = 86_400_000;
 
 /** Runs `step` repeatedly in three processes, while each node in turn is killed and restarted. */
 async function whileNodesDie(
@@ -59,6 +62,20 @@ describe('a lock', () => {
       ]);
       await world.sleep(2000);
       expect(await cache.has('lock')).toBe(false);
+    }),
+  );
+
+  test(
+    'is renewed on time when its TTL is longer than the longest deadline',
+    playing(async (cache, world) => {
+      const deps = ConnectedClient.depsOf(cache);
+      // Fires the renewal's timer early, instead of simulating a day.
+      const after = (delayMs: number, run: () => void) =>
+        deps.waits.after(delayMs < 2 * DAY_MS ? 1000 : delayMs, run);
+      const waits = Object.create(deps.waits, { after: { value: after } }) as typeof deps.waits;
+      const held = await takeLock({ ...deps, waits }, 'lock', { ttl: 3 * DAY_MS });
+      await world.sleep(1500);
+      expect((await cache.getEntry('lock'))?.version).toBeGreaterThan(held.token);
     }),
   );
 
@@ -121,6 +138,24 @@ describe('a lock', () => {
       await expect(cache.lock('lock', { ttl: '1h', signal: controller.signal })).rejects.toThrow('enough');
       await world.sleep(100);
       expect(await cache.has('lock')).toBe(false);
+    }),
+  );
+
+  test(
+    "isn't granted if the client is closed just as the last reply arrives",
+    playing(async (cache) => {
+      cache.on('call', ({ operation }) => void (operation === 'getEntry' && cache.close()));
+      await expect(cache.lock('lock')).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+    }),
+  );
+
+  test(
+    'keeps its key when the caller reuses the Buffer',
+    playing(async (cache) => {
+      const key = Buffer.from('lock');
+      const lock = await cache.lock(key);
+      key.fill(0);
+      expect([await lock.release(), await cache.has('lock')]).toEqual([true, false]);
     }),
   );
 
@@ -193,6 +228,36 @@ describe('a semaphore', () => {
     playing(async (cache, world) => {
       const run = () => cache.semaphore('jobs', { permits: 256 }).withPermit(() => world.sleep(50));
       await Promise.all(Array.from({ length: 500 }, run));
+    }),
+  );
+
+  test(
+    "doesn't overload the client when many callers try at once, and sees an earlier release",
+    playing(async (_, world) => {
+      const jobs = (await world.connect({ pendingCountMax: 500 })).semaphore('jobs', { permits: 32 });
+      const permits = (await Promise.all(Array.from({ length: 50 }, () => jobs.tryAcquire()))).filter(
+        Boolean,
+      );
+      expect(permits).toHaveLength(32);
+      const [early, released] = [jobs.tryAcquire(), permits[0]?.release()];
+      await released;
+      expect((await Promise.all([early, jobs.tryAcquire()])).filter(Boolean)).toHaveLength(1);
+    }),
+  );
+
+  test(
+    "waits through an outage until each caller's own deadline",
+    playing(async (_, world) => {
+      const client = await world.connect({ deadline: '1s', breaker: false });
+      const jobs = client.semaphore('jobs', { permits: 2 });
+      const killed = world.killAllBut(1);
+      await world.sleep(3000);
+      const [hasty, patient] = [jobs.acquire(), jobs.acquire(PATIENT)];
+      patient.catch(() => undefined);
+      await expect(hasty).rejects.toMatchObject({ code: expect.stringMatching(/UNAVAILABLE|DEADLINE/) });
+      await world.sleep(3000);
+      for (const machine of killed) world.cluster.start(machine);
+      expect((await patient).isHeld).toBe(true);
     }),
   );
 
