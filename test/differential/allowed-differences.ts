@@ -10,7 +10,7 @@ import { elementsOf } from './raw-client.js';
 /** How the two replies to a command compare. */
 export const Verdict = {
   same: 'same',
-  /** They may differ, and what follows may depend on it. */
+  /** The replies may differ, and later replies may depend on the difference. */
   ends: 'ends',
   different: 'different',
 } as const;
@@ -21,11 +21,14 @@ export interface Exchange {
   readonly command: Command;
   readonly redis: string;
   readonly quorate: string;
-  /** From before the first command of the stream until after these replies. */
+  /** The time from just before the stream's first command until these replies arrived. */
   readonly elapsedMs: number;
 }
 
-/** What the table of differences may say in its second column: whether replies that are not equal are allowed. */
+/**
+ * The valid values in the second column of the table of differences. Each decides whether two unequal replies are
+ * allowed.
+ */
 const COMPARISONS = {
   'allowing for elapsed time': sameTime,
   'in any order': (exchange: Exchange) => sameElements(exchange, 1),
@@ -48,7 +51,9 @@ const COMPARISONS = {
 } as const;
 type Comparison = keyof typeof COMPARISONS;
 
-/** What the table of refusals may say in its second column, and the error that Quorate then answers. */
+/**
+ * The valid values in the second column of the table of rejected commands, and the error that Quorate returns for each.
+ */
 const REFUSALS = {
   'with several shards': {
     error: /^-CROSSSLOT a transaction cannot both use all keys/,
@@ -75,7 +80,7 @@ const ENDING: readonly Comparison[] = [
   'unless only Redis aborts',
 ];
 
-/** What Redis replies when a key is missing, or a watched one has changed: null, or a count of none. */
+/** Redis' reply when a key is missing or a watched key has changed: null, 0 or -1. */
 const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
 
 /** The servers round times, and read their clocks once for many commands. */
@@ -84,7 +89,7 @@ const ROUNDING_MS = 1000;
 /** A script that runs the command in its arguments. */
 const CALL = /^return redis\.p?call\(unpack\(ARGV\)\)$/;
 const LOADS_SCRIPTS = /^(script|eval|eval_ro)$/i;
-/** A script has used a key that it didn't name, and that is in another shard. */
+/** The error for a script that used an undeclared key in another shard. */
 const KEY_OF_OTHER_SHARD =
   /^-ERR (Script attempted to access a non local key|a script whose keys are in several shards)/;
 
@@ -92,7 +97,7 @@ export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
   private readonly refusals = new Map<string, Refusal>();
 
-  /** `shards`: how many Quorate has. */
+  /** `shards` is the number of shards in Quorate. */
   constructor(
     readonly shards: number,
     page = readFileSync('docs/reference/redis-compatibility.md', 'utf8'),
@@ -103,20 +108,25 @@ export class AllowedDifferences {
         const name = words.toLowerCase().replace(' ', '|');
         if (isKeyOf(COMPARISONS, rule)) this.comparisons.set(name, rule);
         else if (isKeyOf(REFUSALS, rule)) this.refusals.set(name, rule);
-        else throw new Error(`docs/reference/redis-compatibility.md says of ${names}: "${rule}"`);
+        else
+          throw new Error(
+            `docs/reference/redis-compatibility.md has an unknown rule for ${names}: "${rule}"`,
+          );
       }
     }
     if (this.comparisons.size === 0)
       throw new Error('docs/reference/redis-compatibility.md has no table of allowed differences');
   }
 
-  /** Whether the command may be sent at all: some would stop a server, or change what it answers to others. */
+  /**
+   * Whether the command may be sent at all. Some commands would stop a server, or change its replies to other commands.
+   */
   isCompared(name: string): boolean {
     const [container = ''] = name.split('|');
     return [name, container].every((one) => this.comparisons.get(one) !== 'not at all');
   }
 
-  /** `queued` are the commands of the transaction that the command ends. */
+  /** `queued` holds the commands of the transaction that this command ends. */
   compare(exchange: Exchange, queued: readonly Command[] = [], isInScript = false): Verdict {
     const { command, redis, quorate } = exchange;
     const [name = '', subcommand = ''] = command.map((word) => word.toLowerCase());
@@ -196,7 +206,7 @@ function sameElements({ redis, quorate }: Exchange, width: number): boolean {
   return isAggregate(redis) && sorted(redis) === sorted(quorate);
 }
 
-/** Two strings, or two aggregates of the same kind and length. */
+/** Whether both replies are strings, or aggregates of the same kind and length. */
 function sameLength({ redis, quorate }: Exchange): boolean {
   return isAggregate(redis)
     ? headOf(redis) === headOf(quorate)
@@ -204,7 +214,7 @@ function sameLength({ redis, quorate }: Exchange): boolean {
 }
 
 function sameScan(exchange: Exchange): boolean {
-  // As for SCAN, Quorate refuses a cursor that has a sign.
+  // As with SCAN, Quorate rejects a cursor that has a sign.
   if (/^[+-]/.test(exchange.command[2] ?? '')) return exchange.quorate.startsWith('-ERR invalid cursor');
   if (!bothSucceed(exchange)) return false;
   const name = exchange.command[0]?.toLowerCase();
@@ -218,7 +228,7 @@ function sameScan(exchange: Exchange): boolean {
     );
     return cursor === '$1\r\n0\r\n' ? sortedGroups(elements, name === 'sscan' ? 1 : 2) : null;
   });
-  // Only the cursor 0 means the same to both.
+  // Only cursor 0 has the same meaning on both servers.
   return redis === null || quorate === null || redis === quorate || exchange.command[2] !== '0';
 }
 

@@ -1,4 +1,4 @@
-/** Random streams that fill collections of one type, work on them, and at last read them whole. */
+/** Random streams that fill collections of one type, operate on them, and finally read them in full. */
 import fc from 'fast-check';
 
 import { Prng } from '../../src/base/index.js';
@@ -14,7 +14,7 @@ import {
 import type { Command } from './raw-client.js';
 import { commandListsOf, type Stream } from './streams.js';
 
-/** Returns what a whole scan finds, sorted. */
+/** Returns the sorted results of a full scan. */
 const WHOLE_SCAN = `local found, seen, cursor = {}, {}, '0'
   repeat
     local page = redis.call(ARGV[1], KEYS[1], cursor, 'COUNT', 7)
@@ -47,7 +47,10 @@ const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
   stream: (key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
 };
 
-/** The prefix of the keys whose events are compared, and that of the others. Without a hash tag, the keys are spread over the shards. */
+/**
+ * The prefixes of the keys whose events are compared, and of all other keys. They have no hash tag, so the keys are
+ * spread over the shards.
+ */
 export const EVENTS_PREFIX = 'c:';
 const QUIET_PREFIX = 'q:';
 
@@ -60,8 +63,9 @@ function drawn<T>(draw: (prng: Prng) => T): fc.Arbitrary<T> {
 }
 
 /**
- * One for each type that has some of these commands. A script or transaction that copies values between shards has only one event
- * for each key, so with several shards events are compared in other streams, which have none.
+ * Returns a stream generator for each type that has some of these commands. A script or transaction that copies values
+ * between shards emits only one event per key. So with several shards, events are compared only in streams without
+ * scripts or transactions.
  */
 export function collectionStreamsOf(names: ReadonlySet<string>, shards: number): fc.Arbitrary<Stream>[] {
   if (shards === 1) return streamsByType(names, true, true);
@@ -83,7 +87,7 @@ function streamsByType(
       prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),
     );
     const others = drawn((prng) => drawFill(prng, prng.pick(TYPE_NAMES.filter(isServed))));
-    // Stores and removals would soon leave nothing to work on.
+    // Without refills, store and remove commands would soon leave the collections empty.
     const refill = drawn((prng) => (type === 'stream' ? [] : drawFill(prng, type)));
     const list = fc.oneof(
       { weight: 15, arbitrary: commandListsOf(one, nests, nests, (word) => word.startsWith(KEY_PREFIX)) },

@@ -17,15 +17,15 @@ export interface Difference {
 const ENDS_MS = 5;
 const ENDED_MS = 25;
 
-/** Each shard has a key with this prefix, whose notification follows all others of that shard. */
+/** Each shard has a key with this prefix. Its notification arrives after all of the shard's other notifications. */
 const LAST_KEY = `${EVENTS_PREFIX}last`;
-/** Notifications about collections, and generic ones. Those of strings have other names in Quorate. */
+/** Collection events and generic events. String events have different names in Quorate. */
 const EVENT_CLASSES = 'Kglshzt';
 /** An error, null, or an empty aggregate. */
 const SHOWS_NOTHING = /^(-|[$*]-1|_|[*~%]0|\+QUEUED)/;
 
 export class Comparison {
-  /** The commands that had a reply with some content, as `name` and as `name|first argument`. */
+  /** The commands that got a non-empty reply, as `name` and as `name|first argument`. */
   readonly answered = new Set<string>();
   private subscribers: RawClient[] = [];
   /** The commands since MULTI; null outside a transaction. */
@@ -38,7 +38,7 @@ export class Comparison {
     private readonly allowed: AllowedDifferences,
   ) {}
 
-  /** Null when all replies are the same. */
+  /** Returns null if all replies match. */
   async play(stream: Stream): Promise<Difference | null> {
     if (stream.comparesEvents !== true) {
       const difference = await this.playCommands(stream);
@@ -57,7 +57,7 @@ export class Comparison {
     return at < 0 ? null : { command: ['(notifications)'], redis: around(redis), quorate: around(quorate) };
   }
 
-  /** The subscribers stay until the servers end. */
+  /** The subscribers stay connected until the servers exit. */
   private async subscribe(): Promise<void> {
     this.subscribers = await Promise.all([this.redis, this.quorate].map((port) => RawClient.connect(port)));
     for (const subscriber of this.subscribers) {
@@ -115,7 +115,7 @@ export class Comparison {
     return null;
   }
 
-  /** Every EXEC ends a transaction, also one with wrong arguments. */
+  /** EXEC always ends a transaction, even if it has wrong arguments. */
   private followTransaction(command: Command, reply: string): void {
     const name = command[0]?.toLowerCase();
     if (reply === '+QUEUED\r\n') this.queued?.push(command);
@@ -124,7 +124,10 @@ export class Comparison {
   }
 }
 
-/** The notifications since the last call, as `key event`, by key: RENAME reports its two keys in another order than Redis. */
+/**
+ * Returns the notifications since the last call as `key event`. They are sorted by key, because RENAME reports its two
+ * keys in a different order than Redis does.
+ */
 async function takeEvents(port: number, subscriber: RawClient, shards: number): Promise<string[]> {
   const client = await RawClient.connect(port);
   await client.ask(

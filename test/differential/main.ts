@@ -53,11 +53,11 @@ try {
             .join(' ')
             .slice(0, 300)}`,
         );
-      if (ending.length > 0) console.log(`  (${ending.join(' ')} ends)`);
+      if (ending.length > 0) console.log(`  (expiring: ${ending.join(' ')})`);
     }
     differences++;
     if (difference === null) {
-      console.log(`  not in every run: ${String(result.errorInstance)}`);
+      console.log(`  not reproducible in every run: ${String(result.errorInstance)}`);
       continue;
     }
     const { command, redis, quorate } = difference;

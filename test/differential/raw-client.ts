@@ -1,7 +1,7 @@
-/** A connection that sends commands and returns the bytes of each reply as they came, in RESP2 and RESP3. */
+/** A RESP2 and RESP3 connection that sends commands and returns the raw bytes of each reply. */
 import net from 'node:net';
 
-/** A command as its words. Each character is one byte. */
+/** A command's name and arguments. Each character is one byte. */
 export type Command = readonly string[];
 
 const LINE_END = '\r\n';
@@ -10,7 +10,7 @@ const REPLIES_MS_MAX = 20_000;
 
 export class RawClient {
   private received = '';
-  /** Called when bytes have arrived, or the connection has ended. */
+  /** Called when bytes arrive or the connection closes. */
   private wake: () => void = () => undefined;
 
   private constructor(private readonly socket: net.Socket) {
@@ -32,7 +32,7 @@ export class RawClient {
     });
   }
 
-  /** Sends all commands in one write. Returns as many replies, or fewer if the server closes the connection. */
+  /** Sends all commands in one write. Returns one reply per command, or fewer if the server closes the connection. */
   async ask(commands: readonly Command[]): Promise<string[]> {
     this.socket.write(commands.map(encode).join(''), 'latin1');
     return this.read(commands.length, (replyCount) => JSON.stringify(commands[replyCount]));
@@ -83,7 +83,7 @@ function encode(words: Command): string {
   return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
 }
 
-/** Where the reply that begins at `at` ends; -1 when it is not complete. */
+/** Returns the end offset of the reply that starts at `at`, or -1 if the reply is incomplete. */
 function replyEnd(text: string, at: number): number {
   const lineEnd = text.indexOf(LINE_END, at);
   if (lineEnd < 0) return -1;

@@ -12,13 +12,13 @@ import { SCRIPTS } from './scripts.js';
 interface Argument {
   readonly name: string;
   readonly type: string;
-  /** A word that stands before the argument. */
+  /** A keyword that precedes the argument. */
   readonly token?: string;
   readonly flags?: readonly string[];
   readonly arguments?: readonly Argument[];
 }
 
-/** The words of an argument, or of several. */
+/** Generates the words for one or more arguments. */
 type Words = fc.Arbitrary<readonly string[]>;
 
 export const KEYS = ['a', 'b', 'c', '{t}1', '{t}2', ''];
@@ -38,16 +38,16 @@ const INTEGERS = [
 const NO_INTEGERS = ['9223372036854775808', '01', '+1', ' 1', '1.0', '', 'x'];
 const NUMBERS = ['0', '1.5', '-2.25', '1e3', '100', '.5', 'inf', 'nan', 'x'];
 const STRINGS = ['', '0', '10', '-5', '1.5', 'text', 'hello world', '\xff\r\n', 'x'.repeat(100)];
-/** Not in texts that an error quotes, which Redis cuts at a zero. */
+/** Not used in arguments that errors quote, because Redis truncates them at a zero byte. */
 const BINARY = '\x00\x01\x80';
 const PATTERNS = ['*', 'a*', '?', '[a-c]', '\\*', '{t}*', '[^a]'];
-/** So few that a script is often loaded before it is called by its hash. */
+/** Only a few scripts, so that a script is often loaded before it is called by its hash. */
 const KNOWN_SCRIPTS = SCRIPTS.slice(0, 5);
 /** Expiry times are either in the past or so far away that the key still exists on both servers. */
 const ENDS_IN = ['1000000', '5000000', '0', '-1', '9223372036854775808', 'x'];
 const ENDS_AT = ['4102444800', '4102444800000', '0', '-1', '9223372036854775808', 'x'];
 
-/** Values for arguments that take only a few, or that could make a server allocate hundreds of megabytes. */
+/** Values for arguments that accept only a few values, or that could make a server allocate hundreds of megabytes. */
 const BY_NAME: Readonly<Record<string, readonly string[]>> = {
   seconds: ENDS_IN,
   milliseconds: ENDS_IN,
@@ -78,7 +78,7 @@ function sha1Of(script: string): string {
   return createHash('sha1').update(script, 'latin1').digest('hex');
 }
 
-/** Commands with words that follow Redis' syntax, by name; a subcommand's name is `container|name`. */
+/** Returns generators of syntactically valid commands, by name. A subcommand's name is `container|name`. */
 export async function readSyntax(redis: RespClient): Promise<ReadonlyMap<string, Words>> {
   const found = new Map<string, Words>();
   const read = (docs: Reply | undefined): void => {
@@ -119,7 +119,7 @@ function joined(parts: readonly Words[]): Words {
   return fc.tuple(...parts).map((words) => words.flat());
 }
 
-/** Any word that can stand somewhere in a command. */
+/** Any word that can appear in a command. */
 export const ANY_WORD = fc.constantFrom(
   ...KEYS,
   ...INTEGERS,

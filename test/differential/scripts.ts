@@ -1,4 +1,4 @@
-/** Scripts for EVAL and its relatives: each shows how a value, an error or a library of Redis looks to its caller. */
+/** Scripts for EVAL and related commands. Each shows how a value, an error or a Redis library appears to the caller. */
 export const SCRIPTS: readonly string[] = [
   'return {KEYS, ARGV, #KEYS}',
   "return {1, 2.9, -2.9, 'x', true, false, {}, {{3}}, nil, 7}",

@@ -1,4 +1,4 @@
-/** Starts a Redis server and a Quorate node with empty tables, side by side, and says which commands both serve. */
+/** Starts an empty Redis server and an empty Quorate node side by side, and finds the commands that both support. */
 import { spawn, spawnSync } from 'node:child_process';
 import fc from 'fast-check';
 
@@ -21,7 +21,7 @@ export const PROGRAM = 'redis-check-rdb';
 export const AS_SERVER = { argv0: 'redis-server' };
 const VERSION = 'v=7.0.';
 
-/** Whether there is a Redis server of the version that Quorate follows. */
+/** Whether the Redis version that Quorate is compatible with is installed. */
 export function hasRedis(): boolean {
   const { stdout } = spawnSync(PROGRAM, ['--version'], { ...AS_SERVER, encoding: 'utf8' });
   return stdout?.includes(VERSION) ?? false;
@@ -31,9 +31,9 @@ export function hasRedis(): boolean {
 export async function startRedis(sandbox: Sandbox): Promise<number> {
   const [port = 0] = await freePorts(1);
   const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.folder];
-  // Blocking commands time out at a tick of the server.
+  // Blocking commands time out only on a server tick.
   words.push('--hz', '500');
-  // Redis' Lua compares strings by the locale.
+  // Lua in Redis compares strings according to the locale.
   const redis = new Running(spawn(PROGRAM, words, { ...AS_SERVER, env: { ...process.env, LC_ALL: 'C' } }));
   sandbox.alsoKill(redis.pid);
   await redis.untilPrinted('Ready to accept connections');
@@ -44,11 +44,14 @@ export interface Servers {
   readonly comparison: Comparison;
   /** The commands that are compared. */
   readonly names: readonly string[];
-  /** Random streams without some commands, by name. */
+  /** Returns random streams that omit the named commands. */
   streamsWithout(names: ReadonlySet<string>): fc.Arbitrary<Stream>;
 }
 
-/** `only`: names of commands, between commas; empty for all that both serve. */
+/**
+ * `only` is a comma-separated list of command names. If it is empty, all commands that both servers support are
+ * compared.
+ */
 export async function startServers(sandbox: Sandbox, shards: number, only = ''): Promise<Servers> {
   const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
@@ -58,7 +61,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
     '--log-sync',
     'false',
   ]);
-  if (node === undefined) throw new Error('no node was made');
+  if (node === undefined) throw new Error('no node was created');
   node.start();
   await untilReady(node, 'the node serves');
 
@@ -80,7 +83,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
     streamsWithout: (without) => {
       const kept = names.filter((name) => !without.has(name.split('|')[0] ?? ''));
       const onCollections = new Set(TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]));
-      // Among all commands, those on strings and keys would rarely meet each other.
+      // In a mix of all commands, string and key commands would rarely interact.
       const mixes = [kept.filter((name) => !onCollections.has(name)), kept]
         .filter((mix) => mix.length > 0)
         .map((mix) => ({

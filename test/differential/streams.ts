@@ -31,12 +31,12 @@ const LATER = '1000000';
 /** The valid TTLs. */
 const FAR = /^[15]000000$/;
 
-/** Timeouts that Redis refuses. */
+/** Timeouts that Redis rejects. */
 const NO_TIMEOUT = /^(-[1-9]|[a-z{]|$)/i;
 
-/** Streams of these commands, by name. A seed decides them, whatever the order of the commands. */
+/** Generates streams of these commands. The streams depend only on the seed, not on the order of the commands. */
 export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>): fc.Arbitrary<Stream> {
-  // Redis lists its commands in another order at each start.
+  // Redis lists its commands in a different order on each start.
   const sorted = [...commands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, command]) => command);
   const several = commandListsOf(fc.oneof(...sorted), commands.has('eval'), commands.has('multi'));
   const batch = fc.record({
@@ -52,7 +52,10 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
   });
 }
 
-/** A command as it is, with a wrong word, or in a script; or a transaction of those. Most scripts declare their keys. */
+/**
+ * Generates a command (unchanged, with an invalid word, or inside a script), or a transaction of such commands. Most
+ * scripts declare their keys.
+ */
 export function commandListsOf(
   given: fc.Arbitrary<Command>,
   hasScripts: boolean,
@@ -109,13 +112,13 @@ function withFirmEnds(words: Command): Command {
   });
 }
 
-/** Changes what would make a reply depend on the time, or what Redis leaves undefined. */
+/** Replaces arguments that would make the reply depend on the time, or on behavior that Redis leaves undefined. */
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
   return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i) => {
     if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
-    // Only a sorted set with equal scores may be there.
+    // That key may hold only a sorted set with equal scores.
     if (word === LEX_KEY) return 'a';
     return /^x/i.test(name) ? firmStreamWord(given, i) : word;
   });
@@ -127,7 +130,7 @@ function firmStreamWord(words: Command, at: number): string {
   const before = words[at - 1] ?? '';
   const isIdleMs = /^(IDLE|TIME)$/.test(before) || (at === 4 && /claim/i.test(name));
   if (isIdleMs && /^[1-9]\d{0,4}$/.test(word)) return before === 'IDLE' && /claim/i.test(name) ? '0' : LATER;
-  // Quorate's counters end at 2^53 - 1.
+  // Quorate's counters are limited to 2^53 - 1.
   if (word === LATE && /^(ENTRIESADDED|ENTRIESREAD|RETRYCOUNT)$/.test(before)) return LATER;
   // Redis trims whole nodes with `~`, and takes an id from its clock for `*`.
   return word === '~' ? '=' : word === '*' ? '7-*' : word;

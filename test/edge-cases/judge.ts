@@ -7,12 +7,12 @@ import type { CaseRow, CaseTable } from './table.js';
 export type TestState = 'passed' | 'failed' | 'skipped' | 'not run';
 
 export interface FoundTest {
-  /** Below `test/`, without `.test.ts`. */
+  /** The path relative to `test/`, without `.test.ts`. */
   readonly file: string;
   /** The titles of the enclosing `describe` blocks, and the test's own title. */
   readonly titles: readonly string[];
   readonly state: TestState;
-  /** Why it was skipped; empty when it did not say. */
+  /** Why the test was skipped, or empty if it gave no reason. */
   readonly note: string;
 }
 
@@ -32,7 +32,10 @@ export interface Verdict {
   readonly ok: boolean;
 }
 
-/** Numbers that a title begins with: `E67 …`, `E18 E25: …`, and behind row numbers of formats.md, `R2 R3 E61 …`. */
+/**
+ * The edge case numbers at the start of a title: `E67 …`, `E18 E25: …`, or after row numbers from formats.md, `R2 R3
+ * E61 …`.
+ */
 export function numbersOfTitle(title: string): number[] {
   const numbers: number[] = [];
   for (const word of title.split(' ')) {
@@ -48,7 +51,8 @@ export function numbersOfTest(test: Pick<FoundTest, 'titles'>): number[] {
 }
 
 /**
- * `only`: these numbers, or null for all. `isRun`: false judges the page alone, with every test taken as it is.
+ * `only` selects edge case numbers, or all of them if null. If `isRun` is false, only the page is checked, and test
+ * results are ignored.
  */
 export function judge(
   table: CaseTable,
@@ -87,17 +91,17 @@ function problemsOf(row: CaseRow, found: readonly FoundTest[]): string[] {
   if (row.later !== null) {
     return found.length === 0
       ? []
-      : [`E${row.number} is called later, and ${found[0]?.file} has a test of it`];
+      : [`E${row.number} is marked as later, but ${found[0]?.file} has a test for it`];
   }
-  if (found.length === 0) return [`E${row.number} is called covered, and no test bears its number`];
+  if (found.length === 0) return [`E${row.number} is marked as covered, but no test has its number`];
   const files = filesOf(found);
   return [
     ...row.files
       .filter((file) => !files.includes(file))
-      .map((file) => `E${row.number}: ${file} has no test of it`),
+      .map((file) => `E${row.number}: ${file} has no test for it`),
     ...files
       .filter((file) => !row.files.includes(file))
-      .map((file) => `E${row.number}: ${file} has a test of it and is not named (--update names it)`),
+      .map((file) => `E${row.number}: ${file} has a test for it but isn't listed (--update adds it)`),
   ];
 }
 
@@ -105,7 +109,10 @@ export function filesOf(tests: readonly FoundTest[]): string[] {
   return [...new Set(tests.map((test) => test.file))].sort();
 }
 
-/** The worst of its tests; skipped only when none ran. A skip that gives no reason counts as not run. */
+/**
+ * An edge case has the worst state among its tests, and is skipped only if none of them ran. A skip without a reason
+ * counts as not run.
+ */
 function stateOf(tests: readonly FoundTest[]): CaseState {
   if (tests.some((test) => test.state === 'failed')) return 'failed';
   const isMissing = (test: FoundTest): boolean =>

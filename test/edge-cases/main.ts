@@ -1,7 +1,7 @@
 /**
- * `npm run edge-cases`: runs the tests whose names begin with the number of an edge case, and prints number, state and
- * tests of each row of docs/internals/edge-cases.md. Exit code 0 only when all that should have run did and passed, and the page
- * agrees with the tests; 2 for wrong options.
+ * `npm run edge-cases`: runs the tests whose titles start with an edge case number, and prints the number, state and
+ * tests of each row in docs/internals/edge-cases.md. Exits with 0 only if all required tests ran and passed and the
+ * page matches the tests, and with 2 for invalid options.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,17 +16,17 @@ import { readTable, withFiles } from './table.js';
 
 const HELP = `npm run edge-cases [-- OPTIONS]
 
-Runs the tests of the edge cases in docs/internals/edge-cases.md and prints what became of each number.
+Runs the tests of the edge cases in docs/internals/edge-cases.md and prints the state of each edge case.
 
-  --only N,N,…   only these numbers
-  --list         don't run: which tests there are, and whether the page agrees
-  --update       don't run: name in the page the files that have the tests
-  --tests        also a line for every test
-  --json         one JSON object instead of text: { cases: [{ number, what, state, tests }], problems, ok }
-  --help         this
+  --only N,N,…   run only these edge cases
+  --list         list the tests and check them against the page, without running them
+  --update       update the test files that the page lists, without running the tests
+  --tests        also print a line for every test
+  --json         print one JSON object instead of text: { cases: [{ number, what, state, tests }], problems, ok }
+  --help         show this help
 
-States: passed, failed, not run, skipped: WHY, later: FEATURE. Exit codes: 0 all that should have run did and passed,
-and the page agrees with the tests; 1 otherwise; 2 wrong options.
+States: passed, failed, not run, skipped: WHY, later: FEATURE. Exit codes: 0 if all required tests ran and passed
+and the page matches the tests, 2 for invalid options, and 1 otherwise.
 `;
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..', '..');
@@ -61,7 +61,7 @@ function readOptions(words: readonly string[]): Options | 'help' {
 
 function readNumber(text: string): number {
   const match = /^E?(\d+)$/.exec(text.trim());
-  if (match === null) throw new Error(`--only: '${text}' is no number; expected for example 94,95`);
+  if (match === null) throw new Error(`--only: '${text}' isn't a number; expected a list such as 94,95`);
   return Number(match[1]);
 }
 
@@ -93,7 +93,7 @@ function vitest(
   });
 }
 
-/** Every test there is, without running any. */
+/** Lists all tests without running them. */
 async function listTests(only: readonly number[] | null): Promise<RunRecord> {
   const { code, out } = await vitest(['list', '--json', '-t', namePattern(only)]);
   if (code !== 0) return { tests: [], errors: ['the tests could not be listed'], failures: 0 };
@@ -127,7 +127,7 @@ async function runTests(only: readonly number[] | null): Promise<RunRecord> {
   };
 }
 
-/** Files with real processes whose text has a title that begins with one of the numbers. */
+/** Returns the integration test files that have a title starting with one of the numbers. */
 function integrationFiles(only: readonly number[] | null): string[] {
   const folder = path.join(root, 'test', 'integration');
   return readdirSync(folder)
@@ -151,10 +151,10 @@ async function runOnce(words: readonly string[]): Promise<RunRecord> {
     try {
       record = JSON.parse(readFileSync(file, 'utf8')) as RunRecord;
     } catch {
-      return { tests: [], errors: [`the tests did not run to their end:\n${out}`], failures: 0 };
+      return { tests: [], errors: [`the tests did not finish:\n${out}`], failures: 0 };
     }
     const isSilent = code !== 0 && record.errors.length === 0 && record.failures === 0;
-    return isSilent ? { ...record, errors: [`the test runner ended with code ${code}`] } : record;
+    return isSilent ? { ...record, errors: [`the test runner exited with code ${code}`] } : record;
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }

@@ -10,7 +10,7 @@ import { numbersOfTest, type FoundTest, type TestState } from './judge.js';
 
 export interface RunRecord {
   readonly tests: readonly FoundTest[];
-  /** What went wrong outside of any test. */
+  /** Errors that occurred outside of any test. */
   readonly errors: readonly string[];
   /** The number of failed tests, including unnumbered ones that ran because other tests depend on them. */
   readonly failures: number;
@@ -69,7 +69,7 @@ function errorsOf(test: TestCase): readonly SerializedError[] {
   return result.state === 'failed' ? result.errors : [];
 }
 
-/** `test/unit/kv/x.test.ts` as the page names it: `unit/kv/x`. */
+/** Shortens `test/unit/kv/x.test.ts` to `unit/kv/x`, the form that the page uses. */
 export function shortFile(file: string): string {
   return file.replace(/^.*?\btest\//, '').replace(/\.test\.ts$/, '');
 }

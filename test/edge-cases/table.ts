@@ -1,15 +1,15 @@
 /**
- * docs/internals/edge-cases.md as data. Its tables are the only list of the numbers: what must hold, and either the files with
- * tests or `later: FEATURE`. Invariant: every number from 1 to the last has exactly one row.
+ * Parses docs/internals/edge-cases.md. Its tables are the only list of edge cases. Each row has the required behavior,
+ * and either the test files or `later: FEATURE`. Invariant: every number from 1 to the highest has exactly one row.
  */
 
 export interface CaseRow {
   readonly number: number;
-  /** What must hold. */
+  /** The required behavior. */
   readonly what: string;
-  /** Test files below `test/`, without `.test.ts`; empty for a row that is `later`. */
+  /** Test files relative to `test/`, without `.test.ts`. Empty for a `later` row. */
   readonly files: readonly string[];
-  /** The feature that will bring the tests; null for a row that is covered. */
+  /** The feature that will add the tests, or null if the row is already covered. */
   readonly later: string | null;
 }
 
@@ -26,12 +26,12 @@ export function readTable(text: string): CaseTable {
   const rows = new Map<number, CaseRow>();
   const problems: string[] = [];
   for (const [i, line] of text.split('\n').entries()) {
-    // A line that mentions a number in a first cell must be a row: a typing mistake must not hide it.
+    // A line with a number in its first cell must parse as a row, so that a typo can't hide an edge case.
     if (!/^\| *E?\d/.test(line)) continue;
     const match = ROW.exec(line.trimEnd());
     const row = match === null ? null : readRow(match);
     if (row === null)
-      problems.push(`line ${i + 1} is no row: | E<number> | what must hold | files or later |`);
+      problems.push(`line ${i + 1} is not a valid row: | E<number> | what must hold | files or later |`);
     else if (rows.has(row.number)) problems.push(`E${row.number} has two rows`);
     else rows.set(row.number, row);
   }
@@ -52,7 +52,7 @@ function readRow(match: RegExpExecArray): CaseRow | null {
   return files.includes(undefined) ? null : { number, what, files: files as string[], later: null };
 }
 
-/** The text with the files of every covered row as `filesOf` tells them; other lines stay as they are. */
+/** Returns the page with each covered row's files replaced by the result of `filesOf`. Other lines are unchanged. */
 export function withFiles(text: string, filesOf: (number: number) => readonly string[]): string {
   return text
     .split('\n')

@@ -1,4 +1,7 @@
-/** The checks of the fuzzer: no crash, no hang, no growth, and no effect on another connection. Each throws a `Finding`. */
+/**
+ * The fuzzer's checks: no crash, no hang, no resource growth, and no effect on other connections. Each throws a
+ * `Finding`.
+ */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { get } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
@@ -17,7 +20,10 @@ export class Finding extends Error {
 }
 
 export interface Limits {
-  /** Until something counts as hanging. After an error of HTTP/2 a node keeps the socket for 50 s, until its ping fails. */
+  /**
+   * How long to wait before reporting a hang. After an HTTP/2 error, a node keeps the socket for 50 s, until its ping
+   * fails.
+   */
   readonly patienceMs: number;
   readonly heapGrowthBytesMax: number;
   /** Buffers hold the newest log entries and changes, up to their own limits. */
@@ -33,10 +39,10 @@ export const LIMITS: Limits = {
 export function checkRunning(nodes: readonly ServerNode[]): void {
   const ended = nodes.find(({ running }) => running?.isEnded);
   if (ended !== undefined)
-    throw new Finding('crash', `node ${ended.number} has ended:\n${ended.log().slice(-2500)}`);
+    throw new Finding('crash', `node ${ended.number} has exited:\n${ended.log().slice(-2500)}`);
 }
 
-/** The HTTP API turns an exception into the status 500, where other protocols would end the node. */
+/** The HTTP API turns an exception into status 500. With other protocols, the node would exit. */
 export function checkNoException(node: ServerNode): void {
   const line = node
     .log()
@@ -53,7 +59,7 @@ export async function inTime<T>(work: Promise<T>, what: string, { patienceMs }: 
   return Promise.race([work, late]).finally(() => clearTimeout(timer));
 }
 
-/** An ordinary client of each protocol, whose answers must be exactly right. It never connects again to the RESP port. */
+/** An ordinary client for each protocol, whose replies must be exactly right. It never reconnects to the RESP port. */
 export class Bystander {
   private count = 0;
 
@@ -71,7 +77,7 @@ export class Bystander {
     );
   }
 
-  /** Deletes what earlier inputs wrote, so that data doesn't count as growth, and a seed needs no earlier one. */
+  /** Deletes what earlier inputs wrote, so that data doesn't count as growth and no seed depends on an earlier seed. */
   async emptyCluster(): Promise<void> {
     await expectAnswer('FLUSHALL', this.resp.call('FLUSHALL'), 'OK');
     await expectAnswer('SCRIPT FLUSH', this.resp.call('SCRIPT', 'FLUSH'), 'OK');
@@ -145,10 +151,10 @@ function socketsOf({ running }: ServerNode): number {
   ).length;
 }
 
-/** Nodes open connections for calls to each other when they need them. */
+/** Nodes open connections to each other on demand. */
 const SOCKET_GROWTH_MAX = 4;
 
-/** Returns by how much the node has grown. */
+/** Returns how much the node's resource usage has grown. */
 export async function checkGrowth(node: ServerNode, before: Usage, limits: Limits): Promise<Usage> {
   const added = (): number => socketsOf(node) - before.sockets;
   await until(() => added() <= SOCKET_GROWTH_MAX, 'sockets close', limits.patienceMs).catch(() => {

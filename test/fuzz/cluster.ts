@@ -18,7 +18,7 @@ export class FuzzedCluster {
   readonly sandbox = new Sandbox();
   readonly recorder = new Recorder();
   nodes: readonly ServerNode[] = [];
-  /** A token of the unrestricted user. */
+  /** A token for the unrestricted user. */
   token = '';
 
   /** The node that gets the inputs. */
@@ -29,7 +29,7 @@ export class FuzzedCluster {
   async start(): Promise<void> {
     const flags = ['--advertise-host', RECORDER_HOST, '--log-sync', 'false'];
     this.nodes = await createNodes(this.sandbox, NODES, flags);
-    // With a token, nodes on loopback demand proofs from each other as those on a network do.
+    // With a join token, nodes authenticate each other even on loopback, as they do on a real network.
     const joinToken = (await this.sandbox.run('join-token', '--new-cluster')).out.trim();
     for (const node of this.nodes) {
       node.wrap = ['env', `NODE_OPTIONS=--expose-gc --import=${PRELOAD}`, `QUORATE_JOIN_TOKEN=${joinToken}`];
@@ -42,12 +42,12 @@ export class FuzzedCluster {
     this.token = (await this.command('token', 'create', 'unrestricted', 'fuzz', '--ttl', '720h')).trim();
   }
 
-  /** Runs a command of `quorate` through the recorder. */
+  /** Runs a `quorate` command through the recorder. */
   async command(...words: string[]): Promise<string> {
     const endpoint = `${RECORDER_HOST}:${this.target.ports.grpc}`;
     const login = ['--user', 'unrestricted', '--password-file', 'password'];
     const { code, out, err } = await this.sandbox.run(...words, ...login, '--endpoint', endpoint);
-    if (code !== 0) throw new Error(`quorate ${words.join(' ')} ended with ${code}: ${err}`);
+    if (code !== 0) throw new Error(`quorate ${words.join(' ')} exited with ${code}: ${err}`);
     return out;
   }
 

@@ -1,4 +1,4 @@
-/** Plays rounds of inputs against a cluster, under the checks. A round is made from one seed. */
+/** Sends rounds of inputs to a cluster and runs the checks. Each round is generated from one seed. */
 import { Prng } from '../../src/base/index.js';
 import {
   Bystander,
@@ -14,7 +14,7 @@ import {
 import type { FuzzedCluster } from './cluster.js';
 import { sendInput, type Input, type InputSource } from './input.js';
 
-/** They are sent at the same time. */
+/** A round's inputs are sent concurrently. */
 const INPUTS_PER_ROUND = 64;
 
 export function inputsOf(source: InputSource, seed: number): Input[] {
@@ -44,7 +44,7 @@ export class Fuzzer {
 
   async playRound(source: InputSource, seed: number, limits = LIMITS): Promise<void> {
     const served = (work: Promise<void>): Promise<void> =>
-      inTime(work, 'another client got no answer', limits);
+      inTime(work, 'another client got no reply', limits);
     let lastAlone = Promise.resolve(0);
     const send = async (input: Input, i: number): Promise<void> => {
       const begin = (): Promise<number> => sendInput(input, new Prng(seed).stream(`sending ${i}`));
@@ -59,7 +59,7 @@ export class Fuzzer {
       await served(this.bystander.check());
       await served(this.bystander.emptyCluster());
     } catch (error) {
-      // Clients may notice a crash before this process is told of it. A node that reports has not crashed.
+      // Clients may notice a crash before this process is notified. A node that still reports its usage hasn't crashed.
       if (error instanceof Finding)
         await Promise.all(this.cluster.nodes.map((node) => usageOf(node, limits)));
       throw error;

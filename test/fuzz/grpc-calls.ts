@@ -1,4 +1,6 @@
-/** Finds the gRPC calls in recorded connections, and makes inputs of them with changed messages, metadata or frames. */
+/**
+ * Finds the gRPC calls in recorded connections, and turns them into inputs with mutated messages, metadata or frames.
+ */
 import { createServer } from 'node:http2';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -22,7 +24,7 @@ const MESSAGE = { headerBytes: 5, lengthAt: 1, lengthBytes: 4 };
 const WATCH_PATH = '/quorate.v1.Cache/Watch';
 const FRAME_BYTES_MAX = 16_384;
 const OF_CALLS: readonly unknown[] = [FrameType.headers, FrameType.continuation, FrameType.data];
-/** It opens both windows by 1 GiB, so that no answer has to wait. */
+/** Opens both flow control windows by 1 GiB, so that no response has to wait. */
 const GREETING = Buffer.concat([
   bytesOf(PREFACE),
   http2Frame(FrameType.settings, 0, 0, Buffer.from('000440000000', 'hex')),
@@ -33,7 +35,7 @@ export function isHttp2(bytes: Buffer): boolean {
   return bytes.toString('latin1', 0, PREFACE.length) === PREFACE;
 }
 
-/** The calls, in one list per method. A server of Node.js reads them, since headers are compressed. */
+/** Returns one list of calls per method. A Node.js server decodes them, because the headers are compressed. */
 export async function callsIn(connections: readonly Buffer[]): Promise<Call[][]> {
   const calls: Call[] = [];
   const server = createServer().on('stream', (stream, received) => {
@@ -116,7 +118,9 @@ function mutatedFrames(prng: Prng, call: Call, stream: number): Buffer[] {
   return [...frames, http2Frame(FrameType.data, FrameFlag.endStream, stream)];
 }
 
-/** Calls that watch have no end. A watch of keys is answered by its first response; the others may stay silent. */
+/**
+ * Watch calls never finish. A key watch counts as answered after its first response, and other watches may stay silent.
+ */
 function awaitAnswers(calls: readonly Call[]): (received: Buffer) => boolean {
   const streams = new Map(calls.map(({ path }, i) => [2 * i + 1, path]));
   for (const [stream, path] of streams)

@@ -1,4 +1,4 @@
-/** Inputs for the gRPC port, from calls of the SDK, of a plain gRPC client and of the command line. */
+/** Inputs for the gRPC port, based on calls from the SDK, a generic gRPC client and the CLI. */
 import { connect, type CacheClient } from '../../src/sdk.js';
 import { GrpcClient, reflectedServices } from '../support/clients/grpc-client.js';
 import type { FuzzedCluster } from './cluster.js';
@@ -37,7 +37,7 @@ export async function recordGrpc(cluster: FuzzedCluster): Promise<InputSource> {
   await reflectedServices(address);
   await cluster.command('user', 'add', 'sample', '--role', 'reader', '--new-password-file', 'password');
   const all = await callsIn(cluster.recorder.take(port));
-  // A changed call about one of the fuzzer's own users could remove that user.
+  // A mutated call about one of the fuzzer's own users could remove that user.
   const methods = all.map((calls) =>
     calls.filter(
       ({ messages }) => !/unrestricted|application/.test(Buffer.concat(messages).toString('latin1')),
@@ -60,9 +60,9 @@ async function playKeys(cache: CacheClient): Promise<void> {
   ]);
 }
 
-/** Transactions and scans. There is no `clear`: its purpose is to affect other clients. */
+/** Transactions and scans. `clear` is omitted, because it is meant to affect other clients. */
 async function playShards(cache: CacheClient): Promise<void> {
-  // With several tags, some of them go to the node that is recorded.
+  // With several tags, some of the requests go to the node that is being recorded.
   for (const tag of ['{a}', '{b}', '{c}', '{d}']) {
     await cache.transaction(async (transaction) => {
       await transaction.get(`${tag}read`);
@@ -74,7 +74,7 @@ async function playShards(cache: CacheClient): Promise<void> {
   await cache.deletePrefix('{a}');
 }
 
-/** Watches of prefixes and of keys, from each kind of start, with probes of all shards and of some. */
+/** Watches prefixes and keys from each kind of start position, with probes of all shards and of a subset. */
 async function playWatches(cache: CacheClient): Promise<void> {
   const first = cache.watch({ prefix: ['a', '{b}'], key: 'n', as: 'bytes', from: 'oldest' });
   await first.ready();
@@ -89,7 +89,7 @@ async function playWatches(cache: CacheClient): Promise<void> {
 async function playPlainClient(client: GrpcClient): Promise<void> {
   const key = Buffer.from('key');
   const set = { value: Buffer.from('1'), expiry: { ttlMs: 1000 } };
-  // Each method takes the fields that it knows.
+  // Each method ignores the fields that it doesn't have.
   const request = {
     ...set,
     header: { deadlineMs: 5000 },

@@ -1,4 +1,7 @@
-/** Inputs for every route of the HTTP API. They are made from its OpenAPI document, so a new route is fuzzed by itself. */
+/**
+ * Inputs for every route of the HTTP API. They are generated from its OpenAPI document, so new routes are fuzzed
+ * automatically.
+ */
 import type { Prng } from '../../src/base/index.js';
 import { OpenApiClient, type Operation, type Schema } from '../support/clients/openapi-client.js';
 import type { FuzzedCluster } from './cluster.js';
@@ -27,7 +30,7 @@ export interface ApiInputs {
   readonly routes: number;
   /** The lines of a request, for mutations that break HTTP itself. */
   linesOf(prng: Prng): string[];
-  /** A request that is valid HTTP, so that it gets as far as its route. */
+  /** A request that is valid HTTP, so that it reaches its route. */
   draw(prng: Prng): Input;
 }
 
@@ -35,7 +38,7 @@ export async function apiInputsOf({ target }: FuzzedCluster): Promise<ApiInputs>
   const port = target.ports.http;
   const api = (await OpenApiClient.from(`http://127.0.0.1:${port}/v1/openapi.json`)).as(LOGIN);
   await api.call('putKey', { key: 'fuzz', body: 'a value' });
-  // This also opens the connections to the other nodes, which would else count as growth.
+  // This also opens the connections to the other nodes, which would otherwise count as growth.
   await api.call('doctor');
   const files = new Map<string, Buffer>();
   for (const [taker, giver] of Object.entries({ restore: 'backup', import: 'export' })) {
@@ -43,7 +46,7 @@ export async function apiInputsOf({ target }: FuzzedCluster): Promise<ApiInputs>
     if (status !== 200) throw new Error(`${giver} got ${status}: ${JSON.stringify(body)}`);
     files.set(taker, body);
   }
-  // The routes with code of their own are drawn as often as the many that a table makes.
+  // The handwritten routes are picked as often as the many admin routes that are generated from a table.
   const groups = [true, false].map((isOfTable) =>
     api.operations.filter(({ tags }) => tags.includes('Administration') === isOfTable),
   );

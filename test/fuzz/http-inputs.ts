@@ -1,4 +1,4 @@
-/** Inputs for the HTTP port, from requests of `fetch` and from the routes of the API. */
+/** Inputs for the HTTP port, based on requests from `fetch` and on the API's routes. */
 import type { Prng } from '../../src/base/index.js';
 import type { FuzzedCluster } from './cluster.js';
 import { apiInputsOf } from './http-api-inputs.js';
@@ -36,7 +36,7 @@ export async function recordHttp(cluster: FuzzedCluster): Promise<InputSource> {
       await (await fetch(`http://${RECORDER_HOST}:${port}${path}`, options)).arrayBuffer();
     }
   }
-  // Each request had its own connection. Inputs have several on one.
+  // Each recorded request had its own connection. An input sends several requests on one connection.
   const requests = recorder
     .take(port)
     .filter(({ length }) => length > 0)

@@ -9,26 +9,32 @@ export interface Input {
   readonly bytes: Buffer;
   /** A handshake that comes before the bytes, and can't be replayed. */
   readonly logIn?: (socket: net.Socket) => Promise<unknown>;
-  /** Such inputs are sent one after the other, because a node keeps only the newest link from another one. */
+  /**
+   * If true, the input isn't sent concurrently with others like it, because a node keeps only the newest link from each
+   * peer.
+   */
   readonly isAlone?: boolean;
-  /** Whether it has only whole requests. Then the node must answer them or close the connection, while it is still open here. */
+  /**
+   * True if the input has only complete requests. The node must then reply or close the connection while this side is
+   * still open.
+   */
   readonly isWhole?: boolean;
-  /** Gets each part of the answer, and says when nothing more has to come. */
+  /** Receives each part of the response, and returns true once the response is complete. */
   readonly isAnswered?: (received: Buffer) => boolean;
 }
 
-/** Makes inputs from a recording. The same random numbers give the same mutations. */
+/** Generates inputs from a recording. The same random numbers produce the same mutations. */
 export interface InputSource {
   readonly recorded: string;
   draw(prng: Prng): Input;
 }
 
-/** Resolves with the number of bytes received, once the connection is closed: never, if the node hangs. */
+/** Resolves with the number of bytes received once the connection closes. It never resolves if the node hangs. */
 export async function sendInput(
   { port, bytes, logIn, isWhole = false, isAnswered }: Input,
   prng: Prng,
 ): Promise<number> {
-  // A node delays the logins of an address after a wrong one, so inputs come from many addresses.
+  // A node delays logins from an address after a failed login, so inputs come from many addresses.
   const localAddress = `127.1.${prng.below(256)}.${prng.between(1, 254)}`;
   const socket = net.connect({ port, localAddress, host: '127.0.0.1', noDelay: true });
   socket.on('error', () => undefined); // the node may reset the connection
@@ -41,7 +47,7 @@ export async function sendInput(
   for (let at = 0; at < bytes.length && socket.writable;) {
     const end = prng.chance(0.5) ? bytes.length : prng.between(at + 1, bytes.length);
     await new Promise((resolve) => socket.write(bytes.subarray(at, end), resolve));
-    // So the node reads the parts one by one, and the end meets requests at different stages.
+    // The pause makes the node read the parts separately, and makes the close interrupt requests at different stages.
     await pause(prng.below(10));
     at = end;
   }

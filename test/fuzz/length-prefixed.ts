@@ -1,12 +1,12 @@
-/** Divides a stream of bytes into the records of a protocol whose headers have a length. */
+/** Splits a byte stream into the records of a length-prefixed protocol. */
 export interface Layout {
   readonly headerBytes: number;
-  /** Where the header has the length of the payload. */
+  /** The offset of the payload length in the header. */
   readonly lengthAt: number;
   readonly lengthBytes: number;
 }
 
-/** The function that is returned takes the next bytes, and returns the records that are complete now, with their headers. */
+/** Returns a function that takes the next bytes and returns the newly completed records, including their headers. */
 export function splitter({ headerBytes, lengthAt, lengthBytes }: Layout): (bytes: Buffer) => Buffer[] {
   let rest = Buffer.alloc(0);
   return (bytes) => {

@@ -1,4 +1,4 @@
-/** The users of the fuzzed cluster. Clients without a login may do nothing there. */
+/** The users of the fuzzed cluster. Unauthenticated clients have no permissions there. */
 import { RespClient } from '../../chaos/clients/resp-client.js';
 
 export const PASSWORD = 'password-of-the-fuzzer';
@@ -6,17 +6,17 @@ export const PASSWORD = 'password-of-the-fuzzer';
 const RULES = {
   bystander: '~* &* +@all',
   unrestricted: '~* &* +@all',
-  // The SDK's calls are recorded with it, so that no mutation of them can clear a shard.
+  // The SDK's calls are recorded as this user, so that no mutated call can clear a shard.
   application: '~* &* +@all -flushdb',
   restricted: '~[a-k]* %R~* ~{t}* &c* +@all -@dangerous',
-  // For the HTTP API: it reaches most routes, and can change nothing that another client would notice.
+  // The user for the HTTP API. It can reach most routes, but can't change anything that another client would notice.
   operator:
     '~f* %R~* +@all -@admin -@dangerous +config|get +client|list +acl|list ' +
     ['status', 'metrics', 'events', 'trace', 'backup', 'restore'].map((act) => `+quorate|${act}`).join(' '),
 };
 export type User = keyof typeof RULES;
 
-/** Commands that would change these users, and so shut later inputs out. */
+/** Commands that would change these users, and so lock out later inputs. */
 export const CHANGES_USERS = new RegExp(
   `^acl (set|del)user.* (default|${Object.keys(RULES).join('|')})`,
   'is',
@@ -39,7 +39,7 @@ export async function connectAs(user: User, address: string): Promise<RespClient
   return client;
 }
 
-/** The value of the header `authorization`. */
+/** The value of the `authorization` header. */
 export function basicLogin(user: User): string {
   return `Basic ${btoa(`${user}:${PASSWORD}`)}`;
 }

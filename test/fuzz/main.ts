@@ -15,15 +15,17 @@ import { recordResp } from './resp-inputs.js';
 
 const SOURCES = { resp: recordResp, grpc: recordGrpc, http: recordHttp, peer: recordPeer };
 const REPORT_EVERY_MS = 15_000;
-/** Rarely, because the check waits until the node has closed all sockets. */
+/** Growth is checked rarely, because the check waits until the node has closed all sockets. */
 const GROWTH_EVERY_ROUNDS = 1000;
 
 const options = new Command('npm run fuzz --')
   .description('send mutations of recorded traffic to one port of a local cluster')
-  .addOption(new Option('--door <NAME>', 'the port').choices(Object.keys(SOURCES)).makeOptionMandatory())
-  .option('--minutes <N>', 'how long', positive, 1)
-  .option('--rounds <N>', 'so many rounds, instead of --minutes', positive)
-  .option('--seed <N>', 'seed of the first round; the next has N + 1 (default: random)', positive)
+  .addOption(
+    new Option('--door <NAME>', 'the port to fuzz').choices(Object.keys(SOURCES)).makeOptionMandatory(),
+  )
+  .option('--minutes <N>', 'how long to run', positive, 1)
+  .option('--rounds <N>', 'how many rounds to run, instead of --minutes', positive)
+  .option('--seed <N>', 'seed of the first round; each later round adds 1 (default: random)', positive)
   .option('--json', 'print only the result, as JSON', false)
   .addHelpText('after', '\nExit codes: 0 nothing found, 1 a finding, 2 usage.')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
@@ -31,7 +33,7 @@ const options = new Command('npm run fuzz --')
   .opts<{ door: keyof typeof SOURCES; minutes: number; rounds?: number; seed?: number; json: boolean }>();
 
 function positive(text: string): number {
-  if (!(Number(text) > 0)) throw new InvalidArgumentError('Give a number above 0.');
+  if (!(Number(text) > 0)) throw new InvalidArgumentError('Expected a number above 0.');
   return Number(text);
 }
 
@@ -72,7 +74,7 @@ async function run(cluster: FuzzedCluster): Promise<number> {
   } catch (error) {
     if (!(error instanceof Finding)) throw error;
     finding = { seed, text: error.message, folder: saveEvidence(cluster, inputsOf(source, seed)) };
-    say(`FAILED seed ${seed}: ${finding.text}\nits inputs and the logs of the nodes: ${finding.folder}`);
+    say(`FAILED seed ${seed}: ${finding.text}\ninputs and node logs: ${finding.folder}`);
     say(`repeat: npm run fuzz -- --door ${door} --seed ${seed} --rounds 1`);
     say(`with the rounds before it: --seed ${firstSeed} --rounds ${seed - firstSeed + 1}`);
   } finally {

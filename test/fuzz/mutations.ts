@@ -1,4 +1,7 @@
-/** Small random changes of bytes, texts and lists. No function changes its argument. Texts have one character per byte. */
+/**
+ * Small random mutations of bytes, strings and lists. No function modifies its argument. Strings have one character per
+ * byte.
+ */
 import type { Prng } from '../../src/base/index.js';
 
 const EDGE_BYTES = [
@@ -68,7 +71,7 @@ export function mutateText(prng: Prng, text: string): string {
   return prng.chance(0.3) ? prng.pick(EDGE_TEXTS) : mutateBytes(prng, bytesOf(text)).toString('latin1');
 }
 
-/** Changes one item with `mutate`, or drops one, or puts in one of `others`. */
+/** Mutates one item with `mutate`, drops an item, or inserts one of `others`. */
 export function mutateList<T>(
   prng: Prng,
   list: readonly T[],

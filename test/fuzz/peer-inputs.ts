@@ -28,8 +28,8 @@ import { playRespSession } from './resp-inputs.js';
 const PIECE = { headerBytes: PIECE_HEADER_BYTES, lengthAt: 0, lengthBytes: 4 };
 const PROOF_BYTES = OFFER_BYTES + MAC_BYTES;
 /**
- * Nodes believe each other, so a well-formed lie about terms, leaders or addresses does affect clients. Only these kinds
- * of frames and calls are changed freely. Other frames are made too short or too long.
+ * Nodes trust each other, so a well-formed lie about terms, leaders or addresses does affect clients. Only these kinds
+ * of frames and calls are mutated freely. Other frames are only truncated or extended.
  */
 const FREE_KINDS: readonly unknown[] = [
   ForwardKind.request,
@@ -43,7 +43,7 @@ const FREE_CALLS = /\/(Hello|Status)$/;
 interface Link {
   readonly hello: Buffer;
   readonly isForward: boolean;
-  /** One list for each kind. */
+  /** One list for each kind of frame. */
   readonly frames: readonly Buffer[][];
 }
 
@@ -95,14 +95,14 @@ async function makeTraffic(cluster: FuzzedCluster, last: ServerNode): Promise<vo
   await subscriber.call('SUBSCRIBE', 'c');
   for (const node of [cluster.target, last]) await playRespSession(node);
   subscriber.close();
-  // The node reads the feeds of the shards that others lead with the command `changes`.
+  // The node uses the `changes` command to read the feeds of shards that other nodes lead.
   const cache = await connect({ endpoints: [last.grpc], token: cluster.token, deadline: '60s' });
   await cache.watch({ prefix: 'a', key: 'b', as: 'bytes', from: 'oldest' }).ready();
   await cache.close();
   await cluster.command('status');
 }
 
-/** One for each channel on the connection. Empty unless that is a link from this node. */
+/** Returns one link for each channel on the connection, or none if the connection isn't a link from this node. */
 function linkOf(bytes: Buffer, nodeId: number): Link[] {
   const [hello, ...pieces] = isHttp2(bytes) ? [] : splitter(PIECE)(bytes);
   if (hello?.[4] !== PieceKind.hello) return [];
@@ -138,7 +138,7 @@ function drawLink(prng: Prng, { hello, isForward, frames }: Link): Buffer {
   return Buffer.concat([hello, ...mutateList(prng, pieces, [hello, odd], mutateBytes)]);
 }
 
-/** With the right checksum, so that the node reads what is inside. */
+/** Builds a piece with a valid checksum, so that the node reads its payload. */
 function pieceOf(kind: PieceKind, payload: Buffer): Buffer {
   const piece = Buffer.alloc(PIECE_HEADER_BYTES + payload.length);
   putPiece(piece, 0, kind, payload, crc32);

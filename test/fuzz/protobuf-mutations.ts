@@ -1,4 +1,4 @@
-/** Changes a field of a protobuf message without knowing its type, and keeps the lengths around it right. */
+/** Mutates a field of a protobuf message without knowing its type, and keeps the enclosing lengths correct. */
 import type { Prng } from '../../src/base/index.js';
 import { bytesOf, EDGE_INTEGERS, mutateBytes, mutateList, mutateText } from './mutations.js';
 
@@ -14,7 +14,7 @@ export function mutateMessage(prng: Prng, bytes: Buffer): Buffer {
   const fields = fieldsOf(bytes);
   if (fields === null) return bytesOf(mutateText(prng, bytes.toString('latin1')));
   if (prng.chance(0.1)) return mutateBytes(prng, bytes);
-  // A recording has no field whose value is zero.
+  // Fields with a zero value never appear in a recording.
   const added = { number: BigInt(prng.between(1, 12)), value: prng.pick(EDGE_INTEGERS) };
   const changed = mutateList(prng, fields, prng.chance(0.5) ? fields : [added], (_, { number, value }) => ({
     number,
@@ -36,7 +36,7 @@ function varint(value: bigint): Buffer {
   return Buffer.from([...bytes, Number(rest)]);
 }
 
-/** Null for bytes that are no message. */
+/** Returns null if the bytes aren't a valid message. */
 function fieldsOf(bytes: Buffer): Field[] | null {
   const fields: Field[] = [];
   let at = 0;

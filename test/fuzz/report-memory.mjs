@@ -1,4 +1,4 @@
-/** Loaded into each node: at SIGUSR2 it collects garbage, and writes to the log how much memory is still in use. */
+/** Loaded into each node. On SIGUSR2, it collects garbage and logs how much memory is still in use. */
 process.on('SIGUSR2', () => {
   // Buffers are freed after the collection that finds them.
   globalThis.gc();

@@ -1,4 +1,4 @@
-/** Inputs in Redis' protocol, from the recordings in `test/data/resp` and from a session of ioredis. */
+/** RESP inputs, based on the recordings in `test/data/resp` and on an ioredis session. */
 import { Redis } from 'ioredis';
 
 import type { Prng } from '../../src/base/index.js';
@@ -15,10 +15,10 @@ import { RECORDER_HOST } from './recorder.js';
 type Command = readonly string[];
 
 const COMMANDS_MAX = 30;
-/** It is the purpose of these commands to affect other connections. */
+/** These commands are meant to affect other connections. */
 const AFFECTS_OTHERS = /^(flushall|flushdb|swapdb|client (kill|pause)|config set)/i;
 
-/** What the recorded files lack, because its replies differ from run to run. */
+/** Commands that the recorded files lack, because their replies differ from run to run. */
 const SESSION = [
   'WATCH {t}a {t}b;MULTI;INCR {t}a;SET {t}b 1 PX 50;PUBLISH c 1;EXEC;MULTI;MSET a 1 b 2 c 3;KEYS a*;EXEC',
   'MULTI;SELECT 2;DISCARD;UNWATCH;SCAN 0 MATCH a* COUNT 10 TYPE string;RANDOMKEY;DBSIZE;WAIT 1 0',
@@ -104,7 +104,7 @@ function drawCommands(prng: Prng, drawSession: () => readonly Command[]): Comman
     .filter((command) => ![AFFECTS_OTHERS, CHANGES_USERS].some((rule) => rule.test(command.join(' '))));
 }
 
-/** The commands at the start of a text that have the form of arrays. */
+/** Parses the leading commands that are encoded as RESP arrays. */
 function commandsIn(text: string): Command[] {
   const commands: string[][] = [];
   const header = /([*$])(\d+)\r\n/y;

@@ -20,7 +20,7 @@ const caches = inject('nodes').map(
       },
     }),
 );
-// A cache subscribes at its first use, without saying when it is done, and would miss what is published before.
+// A cache subscribes on first use, doesn't signal when it is ready, and would miss anything published before then.
 beforeAll(async () => {
   for (const cache of caches) cache.use();
   const redis = new Redis(inject('nodes')[0].url);

@@ -1,10 +1,10 @@
 /**
- * The clusters that all tests of this folder share, each with three nodes on free ports. `inject('nodes')` gives the addresses
- * of the one with 16 shards, and `inject('layouts')` adds one with a single shard. A test keeps its keys apart from those of
- * other tests by a prefix.
+ * The clusters that all tests in this folder share, each with three nodes on free ports. `inject('nodes')` returns the
+ * addresses of the 16-shard cluster, and `inject('layouts')` adds a single-shard cluster. Each test uses its own key
+ * prefix.
  *
- * `REDIS_URL=redis://127.0.0.1:6379 npm run test:libraries` runs the tests against a Redis server instead: it shows whether
- * a test expects what Redis does.
+ * `REDIS_URL=redis://127.0.0.1:6379 npm run test:libraries` runs the tests against a Redis server instead, which shows
+ * whether their expectations match Redis.
  */
 import type { TestProject } from 'vitest/node';
 

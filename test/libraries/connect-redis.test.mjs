@@ -1,4 +1,4 @@
-/** connect-redis: sessions of Express. */
+/** connect-redis: Express sessions. */
 import { RedisStore } from 'connect-redis';
 import express from 'express';
 import session from 'express-session';

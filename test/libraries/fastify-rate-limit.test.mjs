@@ -1,4 +1,4 @@
-/** @fastify/rate-limit: one limit for all servers of Fastify. */
+/** @fastify/rate-limit: one limit shared by all Fastify servers. */
 import rateLimit from '@fastify/rate-limit';
 import Fastify from 'fastify';
 import { Redis } from 'ioredis';

@@ -1,4 +1,4 @@
-/** A web server on a free port, for the tests of libraries that belong to one. */
+/** A web server on a free port, for testing libraries that run inside a web server. */
 import { createServer } from 'node:http';
 import { once } from 'node:events';
 

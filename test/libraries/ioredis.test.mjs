@@ -34,7 +34,7 @@ it('a transaction fails when a watched key has changed', async () => {
   second.disconnect();
 });
 
-it('a command of its own, written in Lua', async () => {
+it('runs a custom command written in Lua', async () => {
   redis.defineCommand('addUpTo', {
     numberOfKeys: 1,
     lua: `local sum = redis.call('INCRBY', KEYS[1], ARGV[1])
@@ -67,7 +67,7 @@ it('a message reaches a subscriber of another node', async () => {
   subscriber.disconnect();
 });
 
-it('a stream of keys finds all that match, with a prefix for keys', async () => {
+it('a key stream finds all matching keys, with a key prefix', async () => {
   const prefixed = new Redis(node.url, { keyPrefix: 'io:p:' });
   await prefixed.mset({ 1: 'a', 2: 'b', 3: 'c' });
   const found = [];

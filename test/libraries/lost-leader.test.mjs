@@ -28,14 +28,14 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { createNodes, Sandbox, startCluster, until } from '../../chaos/processes/process-cluster.js';
 
-/** What each program does before the node is killed, and again after it. */
+/** The number of rounds that each program runs before the node is killed, and again after. */
 const ROUNDS = 15;
 const MAY_BE_APPLIED = /OUTCOMEUNKNOWN/;
-/** The election may take longer than a command waits, and a lock may end before it is released. */
+/** The election may take longer than a command waits, and a lock may expire before it is released. */
 const NOT_APPLIED = /TRYAGAIN|CLUSTERDOWN|Unable to fully release/;
 
 const PYTHON = '/usr/bin/python3';
-/** Plays a round for each line that it reads, and prints "done" or the error. */
+/** Runs a round for each line that it reads, and prints "done" or the error. */
 const PYTHON_PROGRAM = `
 import sys
 import redis
@@ -57,7 +57,7 @@ const sandbox = new Sandbox();
 const closing = [];
 /** The node that leads the shard of the lock; it is killed. */
 let leader;
-/** The nodes that stay, and a client at each. */
+/** The surviving nodes, and a client for each. */
 let others;
 let clients;
 beforeAll(async () => {
@@ -88,7 +88,7 @@ async function nodeRedisAt({ resp }) {
   return client;
 }
 
-/** Where clients of Redis Cluster connect, a node serves only the keys whose shards it leads. */
+/** On its Redis Cluster port, a node serves only the keys whose shards it leads. */
 async function leadsLock({ ports }) {
   const client = new Redis(ports.moved);
   const error = await client.get('lock').then(
@@ -99,13 +99,13 @@ async function leadsLock({ ports }) {
   return error === null;
 }
 
-/** Does one thing again and again until it is stopped. */
+/** Repeats one operation until it is stopped. */
 class Program {
   rounds = 0;
   /** Rounds that succeeded, and those whose outcome is unknown. */
   done = 0;
   unknown = 0;
-  /** The error that has ended the program. */
+  /** The error that stopped the program. */
   failure = null;
   #isStopped = false;
   #end;
@@ -165,7 +165,7 @@ function clientPrograms() {
   ];
 }
 
-/** None where redis-py is not installed; redis-py.test.mjs then says so. */
+/** Returns no programs if redis-py isn't installed. redis-py.test.mjs reports that. */
 function pythonPrograms() {
   if (spawnSync(PYTHON, ['-c', 'import redis']).status !== 0) return [];
   const words = ['-c', PYTHON_PROGRAM, String(others[0].ports.resp)];
@@ -222,7 +222,7 @@ async function storePrograms() {
       await managers[0].set(`manager:${round}`, round);
       await expect.poll(() => managers[1].get(`manager:${round}`)).toBe(round);
     }),
-    // The reader has an older value in its memory until the bus tells it.
+    // The reader keeps an older value in memory until the bus notifies it.
     new Program('bentocache', async (round) => {
       const key = `bento ${round % 10}`;
       await bentos[0].set({ key, value: round });
@@ -231,7 +231,7 @@ async function storePrograms() {
   ];
 }
 
-/** The nodes of publishers and subscribers stay, so no message may be lost. */
+/** The publishers' and subscribers' nodes survive, so no message may be lost. */
 async function messagePrograms() {
   const last = {};
   const sending = (name, send) =>
@@ -265,7 +265,7 @@ async function messagePrograms() {
   ];
 }
 
-it('locks, limits, sessions, caches, transactions and messages outlive a leader', async () => {
+it('locks, limits, sessions, caches, transactions and messages survive the loss of a leader', async () => {
   const limit = { keyPrefix: 'limit', points: 2 * ROUNDS, duration: 600 };
   const limiters = clients.map((storeClient) => new RateLimiterRedis({ storeClient, ...limit }));
   let passed = 0;

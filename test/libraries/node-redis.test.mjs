@@ -1,4 +1,6 @@
-/** node-redis: transactions, scripts, messages, a pool, and its cache in the client, which the server keeps up to date. */
+/**
+ * node-redis: transactions, scripts, messages, a pool, and its client-side cache, which the server keeps up to date.
+ */
 import { createClient, createClientPool, defineScript, WatchError } from 'redis';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 
@@ -26,7 +28,7 @@ it('a transaction returns the results of its commands', async () => {
   expect([set, value]).toEqual(['OK', 'value']);
 });
 
-it('a transaction with a watched key, on a client of a pool', async () => {
+it('runs a transaction with a watched key on a pooled client', async () => {
   const pool = createClientPool({ url: other.url });
   await pool.connect();
   await expect(
@@ -63,7 +65,7 @@ it('messages, by channel and by pattern', async () => {
   subscriber.destroy();
 });
 
-it('a cache in the client forgets a key that another client changes', async () => {
+it('a client-side cache drops a key that another client changes', async () => {
   const caching = createClient({
     url: other.url,
     RESP: 3,

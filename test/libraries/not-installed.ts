@@ -1,4 +1,4 @@
-/** Stands for the tests of this folder where their packages are not installed. */
+/** A placeholder for this folder's tests when their packages aren't installed. */
 import { it } from 'vitest';
 
 it('programs that use Redis', (context) =>

@@ -1,4 +1,4 @@
-/** rate-limit-redis: one limit for all web servers of express-rate-limit. */
+/** rate-limit-redis: one express-rate-limit limit shared by all web servers. */
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
 import { Redis } from 'ioredis';

@@ -1,4 +1,7 @@
-/** rate-limiter-flexible: points that are used up, given back and blocked, exactly, whichever node is asked. */
+/**
+ * rate-limiter-flexible: consuming points, refunding points and blocking keys are exact, whichever node gets the
+ * request.
+ */
 import { once } from 'node:events';
 import { Redis } from 'ioredis';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';

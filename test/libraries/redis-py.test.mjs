@@ -1,4 +1,6 @@
-/** redis-py (Debian's python3-redis): its lock, its default pipeline, which is a transaction, WATCH across shards, and its messages. */
+/**
+ * redis-py (Debian's python3-redis): its lock, its default pipeline (a transaction), WATCH across shards, and pub/sub.
+ */
 import { spawnSync } from 'node:child_process';
 import { expect, inject, it } from 'vitest';
 

@@ -1,4 +1,4 @@
-/** redlock: a lock that one program has at a time. */
+/** redlock: a lock that only one program holds at a time. */
 import { Redis } from 'ioredis';
 import Redlock from 'redlock';
 import { afterAll, expect, inject, it } from 'vitest';
@@ -6,7 +6,7 @@ import { afterAll, expect, inject, it } from 'vitest';
 /** Longer than any test takes. */
 const LOCK_MS = 600_000;
 
-// One cluster is one server for redlock: a majority of its nodes has a lock before it is acknowledged.
+// redlock treats the cluster as one server, because a lock is replicated to a majority before it is acknowledged.
 const clients = inject('nodes').map(({ url }) => new Redis(url));
 afterAll(() => clients.forEach((client) => client.disconnect()));
 

@@ -1,4 +1,4 @@
-/** @socket.io/redis-adapter: what one server sends to a room reaches the clients of all. */
+/** @socket.io/redis-adapter: a message that one server sends to a room reaches the clients of all servers. */
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { createClient } from 'redis';
 import { Server } from 'socket.io';

@@ -1,4 +1,4 @@
-/** unstorage: its driver for Redis. */
+/** unstorage: its Redis driver. */
 import { Redis } from 'ioredis';
 import { createStorage } from 'unstorage';
 import redisDriver from 'unstorage/drivers/redis';

@@ -1,6 +1,7 @@
 /**
- * Words that the sources don't use, each with the field's word for it. `checks/shape.ts` reads this list. A word is
- * forbidden only where it can't mean anything else: there may be room in memory, but there is no file `room.ts`.
+ * Words that the sources avoid, each with the standard term to use instead. `checks/shape.ts` reads this list. A word
+ * is forbidden only where it can't mean anything else: a comment may mention room in memory, but no file may be named
+ * `room.ts`.
  */
 export type Place = 'identifiers' | 'file names' | 'comments';
 
@@ -14,7 +15,7 @@ const NAMES: readonly Place[] = ['identifiers', 'file names'];
 const EVERYWHERE: readonly Place[] = ['identifiers', 'file names', 'comments'];
 const COMMENTS: readonly Place[] = ['comments'];
 
-/** By the word in small letters and in the singular; several words are separated by spaces. */
+/** Keyed by the word in lowercase and singular. The words of a phrase are separated by spaces. */
 export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   // Other systems' words.
   region: { instead: 'shard', forbiddenIn: NAMES },
@@ -63,7 +64,7 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   person: { instead: 'tty', forbiddenIn: NAMES },
   complain: { instead: 'stderr, or report', forbiddenIn: NAMES },
 
-  // Riddles: say which node, replica or client it is.
+  // Vague words: name the node, replica or client instead.
   whoever: { instead: 'the node, the replica or the client that …', forbiddenIn: COMMENTS },
   'of whom': { instead: 'the name of the node, replica or client', forbiddenIn: COMMENTS },
   'what is owed': { instead: 'the replies that were not sent yet', forbiddenIn: COMMENTS },

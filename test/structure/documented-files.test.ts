@@ -1,4 +1,7 @@
-/** Documents name only files that there are. A name is the end of a path: `host/host.ts` is `src/host/host.ts`. */
+/**
+ * Every file that the docs mention must exist. A name may be the end of a path: `host/host.ts` matches
+ * `src/host/host.ts`.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
@@ -22,10 +25,10 @@ const files = FOLDERS.flatMap((folder) =>
   .concat(readdirSync('.').map((name) => `/${name}`));
 const pages = files.filter((name) => name.endsWith('.md') && name !== '/CHANGELOG.md');
 
-/** In backticks: a file with its ending, or a test without it (`unit/kv/feed/feed`). */
+/** A name in backticks: a file with its extension, or a test without it (`unit/kv/feed/feed`). */
 const FILE = /`(?:\.\.\/)*(\w[\w./-]*\.(?:ts|mjs|cjs|md|proto|json|yml|go))`/g;
 const TEST = /`((?:unit|property|conformance|sim|integration|structure)\/[\w./-]+)`/g;
-/** Examples, and what is made while something runs. */
+/** Example names, and files that are created at run time. */
 const ELSEWHERE = [
   'recipe.mjs',
   'out.json',
@@ -46,7 +49,7 @@ function isThere(name: string): boolean {
   return files.some((file) => [end, `${end}.ts`, `${end}.test.ts`].some((name) => file.endsWith(name)));
 }
 
-it.each(pages)('%s names files that there are', (page) => {
+it.each(pages)('%s mentions only files that exist', (page) => {
   const text = readFileSync(`.${page}`, 'utf8');
   const named = [...text.matchAll(FILE), ...text.matchAll(TEST)].map(([, name = '']) => name);
   expect([...new Set(named)].filter((name) => !isThere(name))).toEqual([]);

@@ -1,7 +1,6 @@
 /**
- * The page of edge cases agrees with the names of the tests, as far as their texts tell without running any: a cheap form
- * of `npm run edge-cases -- --list`, so that a number which lost its test is found at once. Titles that are made while
- * a file loads come from other files, named here.
+ * Checks that the edge case page matches the test titles, by reading the test sources without running them. This is a
+ * cheap version of `npm run edge-cases -- --list`, which immediately catches an edge case that lost its test.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -12,23 +11,23 @@ import { shortFile } from '../edge-cases/reporter.js';
 import { readTable } from '../edge-cases/table.js';
 
 const root = path.resolve(import.meta.dirname, '..', '..');
-/** Where titles of a test file stand that are not in it. */
+/** Test files whose titles are generated at load time, and the files that those titles come from. */
 const TITLES_ELSEWHERE: Readonly<Record<string, string>> = {
   'conformance/ordered-store': 'test/conformance/ordered-store.ts',
   'conformance/peer-network': 'test/conformance/peer-network.ts',
   'unit/api/resp/recorded-replies': 'test/data/resp',
   'unit/raft/scripts': 'test/data/raft',
 };
-/** A text, or a heading of a script, that begins with numbers: `'E67 …`, `# E18 E25: …`, `== E94 …`. */
+/** A string or script heading that starts with edge case numbers: `'E67 …`, `# E18 E25: …`, `== E94 …`. */
 const TITLE = /(?:['"`]|^# |^== )((?:[A-Z]+\d+[:,]? )+)/gm;
-/** They are about pages, and full of texts that look like titles. */
+/** These files test the edge case tooling, and are full of strings that look like titles. */
 const ABOUT_PAGES: readonly string[] = ['structure/edge-cases', 'unit/edge-cases/judge'];
 
 function filesBelow(folder: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => path.join(folder, name));
 }
 
-/** The files of a folder, or the one file. */
+/** Returns the files in a folder, or just the file if `place` is a file. */
 function filesAt(place: string): string[] {
   return statSync(place).isFile() ? [place] : filesBelow(place);
 }
@@ -54,16 +53,16 @@ function foundTests(): FoundTest[] {
 
 const page = (): string => readFileSync(path.join(root, 'docs', 'internals', 'edge-cases.md'), 'utf8');
 
-test('every edge case of the page has its tests, in the files that it names, and every test its row', () => {
+test('every edge case has tests in the files that its row lists, and every numbered test has a row', () => {
   const verdict = judge(readTable(page()), foundTests(), { only: null, isRun: false });
   expect(verdict.problems).toEqual([]);
   expect(verdict.cases.length).toBeGreaterThan(100);
 });
 
-test('a page with a row too few, and one that names a file without a test, are found out', () => {
+test('detects a missing row, and a row that lists a file without a test', () => {
   const verdictOf = (text: string): readonly string[] =>
     judge(readTable(text), foundTests(), { only: null, isRun: false }).problems;
   expect(verdictOf(page().replace(/^\| E20 \|.*$/m, ''))).toContain('E20 has no row');
   const renamed = page().replace(/(^\| E20 \|.*)`unit\/raft\/election\/transfer`/m, '$1`unit/raft/nothing`');
-  expect(verdictOf(renamed)).toContain('E20: unit/raft/nothing has no test of it');
+  expect(verdictOf(renamed)).toContain('E20: unit/raft/nothing has no test for it');
 });

@@ -1,5 +1,6 @@
 /**
- * The pages of the formats and the golden samples agree: whatever is laid out has samples, and every sample is named.
+ * The format pages and the golden samples must match: every documented layout has samples, and the pages name every
+ * sample.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -10,7 +11,7 @@ const PAGES = ['docs/internals/formats.md', 'docs/internals/formats-wire.md'].ma
 );
 const GOLDEN = new URL('test/golden/', root);
 
-/** Headings that lay out no bytes. */
+/** Headings that don't describe a byte layout. */
 const PROSE = new Set(['Recovery outcomes', 'Golden samples']);
 
 const headings = PAGES.join('\n').match(/^##+ .*$/gm) ?? [];

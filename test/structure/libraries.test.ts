@@ -1,4 +1,4 @@
-/** The table of libraries in docs/guides/redis.md has those that test/libraries runs, in the same versions. */
+/** The library table in docs/guides/redis.md must list the libraries and versions that test/libraries runs. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 

@@ -1,4 +1,4 @@
-/** Files that are made from the code say what the code says. */
+/** Generated files must be up to date with the code. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
@@ -7,6 +7,6 @@ import { MADE_FILES } from '../../scripts/docs/made-files.js';
 
 const root = path.resolve(import.meta.dirname, '..', '..');
 
-it.each(Object.entries(MADE_FILES))('%s is as `npm run docs` makes it', (file, make) => {
+it.each(Object.entries(MADE_FILES))('%s matches the output of `npm run docs`', (file, make) => {
   expect(readFileSync(path.join(root, file), 'utf8')).toBe(make());
 });

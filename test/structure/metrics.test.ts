@@ -1,4 +1,4 @@
-/** Alert rules and dashboard name metrics that there are, and use each as what it is. */
+/** The alert rules and the dashboard must use only existing metrics, each in a way that fits its type. */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
@@ -25,7 +25,7 @@ const EXPRESSIONS = [
   ...(read('deploy/grafana/dashboards/quorate.json') as Dashboard).panels.flatMap(({ targets }) => targets),
 ].map(({ expr }) => expr);
 
-/** What is wrong with the metrics in an expression. */
+/** Returns the problems with the metrics in an expression. */
 function problemsOf(expr: string): string[] {
   return [...expr.matchAll(/(\w+\()?(quorate_\w+)(\{[^}]*\})?/g)].flatMap(
     ([, call = '', name = '', filter = '']) => {
@@ -42,12 +42,12 @@ function problemsOf(expr: string): string[] {
   );
 }
 
-it('every metric that they name exists, with its labels, and is used as its kind asks', () => {
+it('expressions use only existing metrics and labels, in a way that fits each metric type', () => {
   expect(EXPRESSIONS.length).toBeGreaterThan(20);
   expect(EXPRESSIONS.flatMap(problemsOf)).toEqual([]);
 });
 
-it('a name, a label and a use that are wrong are found out', () => {
+it('detects a wrong name, a wrong label and a wrong use', () => {
   expect(problemsOf('rate(quorate_nothing_total[5m])')).toEqual(['there is no quorate_nothing_total']);
   expect(problemsOf('quorate_requests_total > 1')).toEqual(['quorate_requests_total is a counter']);
   expect(problemsOf('quorate_ready{shard="1"}')).toEqual(['quorate_ready has no shard']);

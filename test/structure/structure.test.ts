@@ -1,6 +1,6 @@
 /**
- * The house rules. Each check runs on the sources, and on small trees that break one rule each: a check that finds
- * nothing there would find nothing here either. And each must fail on an empty tree.
+ * Checks the project's structural rules. Each check runs on the sources, and on small trees that each break one rule,
+ * which proves that the check can detect a violation. Each check must also fail on an empty tree.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import os from 'node:os';
@@ -19,14 +19,14 @@ import { checkWords } from './checks/words.js';
 interface Rule {
   readonly check: StructureCheck;
   readonly about: string;
-  /** Breaking tree -> what has to be said of it, each at least once. */
+  /** Maps each tree that breaks the rule to the problems that must be reported, each at least once. */
   readonly breaking: Readonly<Record<string, readonly string[]>>;
 }
 
 const RULES: Readonly<Record<string, Rule>> = {
   imports: {
     check: checkImports,
-    about: 'a folder imports only lower levels, through their index, without circles',
+    about: 'a folder imports only lower levels, through their index, without cycles',
     breaking: {
       'higher-level': ['lower-levels-only-raft', 'sees-only-raft'],
       'same-level': ['lower-levels-only-kv', 'sees-only-kv'],
@@ -71,7 +71,8 @@ const RULES: Readonly<Record<string, Rule>> = {
   },
   words: {
     check: checkWords,
-    about: 'clocks, dice, timers, Node and promises stay at the edges, and state machines are deterministic',
+    about:
+      'clocks, randomness, timers, Node and promises stay at the edges, and state machines are deterministic',
     breaking: {
       'clock-in-core': ['Date', 'Math.random'],
       'order-in-core': ['sort() without', 'localeCompare', 'toLocaleString'],
@@ -93,9 +94,9 @@ const RULES: Readonly<Record<string, Rule>> = {
   },
   shape: {
     check: checkShape,
-    about: 'files have a header, one subject, a name, the words of the field, and no leftovers',
+    about: 'files have a header, one subject, a specific name, standard terms, and no leftovers',
     breaking: {
-      'no-header': ['has no comment at its top'],
+      'no-header': ['has no header comment'],
       leftovers: ['TODO'],
       'wrong-words': [
         'name the file',
@@ -135,13 +136,13 @@ describe.each(Object.entries(RULES))('%s', (rule, { check, about, breaking }) =>
     expect(await judge(check, '.')).toEqual([]);
   });
 
-  it.each(Object.entries(breaking))('is caught breaking: %s', async (tree, expected) => {
+  it.each(Object.entries(breaking))('detects the violation in %s', async (tree, expected) => {
     const problems = await judge(check, path.join(BREAKING, rule, tree));
     for (const words of expected)
       expect(problems.filter((problem) => problem.includes(words))).not.toEqual([]);
   });
 
-  it('fails where there is nothing to check', async () => {
+  it('fails if there is nothing to check', async () => {
     expect(await judge(check, empty)).toEqual(['no file was checked']);
     expect(await judge(check, path.join(empty, 'nowhere'))).toEqual(['no file was checked']);
   });

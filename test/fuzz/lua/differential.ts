@@ -25,7 +25,7 @@ export async function redisIn(sandbox: Sandbox): Promise<Server> {
   return (commands) => client.ask(commands);
 }
 
-/** Removes the wording of an error reply that comes from the interpreter. */
+/** Strips the wording from an error reply that comes from the interpreter. */
 function withoutWording(reply: string): string {
   if (reply.startsWith('-ERR Error compiling script')) return '-ERR Error compiling script';
   return reply.includes('OWN') ? reply : reply.replace(/^(-ERR user_script:\d+:).*( script: )/s, '$1$2');
@@ -54,7 +54,7 @@ export class DifferentialMode implements Mode {
   async check(source: string, seed: number): Promise<string | null> {
     const commands = [
       ['FLUSHALL'],
-      // Redis would keep the settings of cjson.
+      // Otherwise, Redis would keep the cjson settings.
       ['SCRIPT', 'FLUSH'],
       ['HELLO', String(2 + (seed % 2))],
       ['EVAL', prelude(this.comparesWording) + source, String(KEYS.length), ...KEYS, ...ARGUMENTS],
@@ -75,7 +75,7 @@ export class DifferentialMode implements Mode {
     const { programs, finished, syntaxErrors, traced, tracedErrors } = this.counts;
     const percent = (part: number, all: number): string => `${((100 * part) / Math.max(1, all)).toFixed(1)}%`;
     return (
-      `${percent(finished, programs)} ran to their end and returned their trace, ` +
+      `${percent(finished, programs)} ran to completion and returned their trace, ` +
       `${percent(syntaxErrors, programs)} had syntax errors; ` +
       `${traced} trace entries compared, ${percent(tracedErrors, traced)} of them caught errors`
     );

@@ -9,7 +9,7 @@ import type { Prng } from '../../../src/base/index.js';
 
 export type Rules = Readonly<Record<string, string | ((expander: Expander) => string)>>;
 
-/** Where the text that is being generated stands. */
+/** The context of the text that is being generated. */
 interface Context {
   readonly expressionDepth: number;
   readonly blockDepth: number;
@@ -22,7 +22,7 @@ const EXPRESSION_DEPTH_MAX = 4;
 
 const parsedRules = new Map<string, string[]>();
 
-/** Each alternative as often as its weight says. */
+/** Repeats each alternative according to its weight. */
 function alternativesOf(rule: string): string[] {
   let alternatives = parsedRules.get(rule);
   if (alternatives === undefined) {

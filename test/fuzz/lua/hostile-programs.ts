@@ -1,4 +1,6 @@
-/** Random Lua programs that try to crash the interpreter, outrun its budget, or leave something for the next script. */
+/**
+ * Random Lua programs that try to crash the interpreter, exceed its budget, or leave state behind for the next script.
+ */
 import { Prng } from '../../../src/base/index.js';
 import { REQUEST_MEMORY_BYTES_MAX, REQUEST_STEPS_MAX } from '../../../src/kv/work-budget.js';
 import { bytesOf, mutateBytes, mutateText } from '../mutations.js';
@@ -10,10 +12,10 @@ export interface Limits {
   readonly memoryBytes: number;
 }
 
-/** From this budget on, slices and the heap are measured, and the programs try to use all of it. */
+/** With at least this budget, slices and the heap are measured, and the programs try to use the whole budget. */
 export const LARGE_STEPS = 2_000_000;
 
-/** Mostly small, so that many programs run, and the budget ends at many different points. */
+/** Most limits are small, so that many programs run and the budget runs out at many different points. */
 export function limitsOf(seed: number): Limits {
   const prng = new Prng(seed).stream('limits');
   if (prng.chance(0.004)) return { steps: REQUEST_STEPS_MAX, memoryBytes: REQUEST_MEMORY_BYTES_MAX };
@@ -88,7 +90,7 @@ const DATA: Rules = {
   garbage: ({ prng }) =>
     `'${Array.from({ length: prng.between(1, 40) }, () => `\\${prng.below(256)}`).join('')}'`,
 
-  // The arguments are built once, and the call is often repeated until the budget ends.
+  // The arguments are built once, and the call is often repeated until the budget runs out.
   hostileCall: `10: $libraryFunction, $hostileValues | 2: $libraryFunction, unpack(fill(7000, $hostileValue))
     | 6: $patternFunction, $hugeString, $hostilePattern, $hostileReplacement | string.find, $hugeString, $hugeString, 1, true
     | 2: string.format, ('%$flags$conversion'):rep($digit + 1), unpack(fill(10, $hostileValue))
@@ -187,7 +189,7 @@ export function generateHostileProgram(seed: number): string {
   const prng = new Prng(seed);
   const { steps } = limitsOf(seed);
   if (steps < LARGE_STEPS && prng.chance(0.25)) {
-    // A valid program, whose loops may become endless when it's damaged.
+    // A valid program, whose loops may become infinite when it is mutated.
     const source = new Expander(PROGRAM_RULES, prng).expand('$program');
     const damage = prng.pick([
       () => source,

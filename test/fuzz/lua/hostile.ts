@@ -21,7 +21,7 @@ import { ARGUMENTS, KEYS } from './programs.js';
 const HANG_MS = 120_000;
 /** The warm run starts with this much of V8's stack in use, out of about 980 KiB. */
 const USED_STACK_BYTES = 400 * 1024;
-/** What the heap may grow by beyond the charged memory: compiled code, the other script, and buffers for replies. */
+/** Allowed heap growth beyond the charged memory, for compiled code, the other script, and reply buffers. */
 const HEAP_SLACK_BYTES = 8 * 1024 * 1024;
 const SMALL_LIMITS: Limits = { steps: 50_000, memoryBytes: 1024 * 1024 };
 
@@ -101,7 +101,7 @@ class Run {
     return `${this.steps} steps, ${this.memoryBytes} bytes, ${this.result}`;
   }
 
-  /** @throws Error if the interpreter throws, or a script that has ended broke its budget. */
+  /** @throws Error if the interpreter throws, or if a finished script exceeded its budget. */
   advance(sliceSteps: number): this {
     if (this.result !== null) return this;
     this.budget.beginSlice(sliceSteps);
@@ -141,7 +141,10 @@ function elapsed(work: () => void): number {
   return performance.now() - startMs;
 }
 
-/** Milliseconds of work: CPU time includes V8's other threads, and elapsed time includes other processes. */
+/**
+ * Measures work in milliseconds. It takes the lower of CPU time, which includes V8's other threads, and elapsed time,
+ * which includes other processes.
+ */
 function timed(work: () => void): number {
   const startCpuMs = cpuMs();
   return Math.min(elapsed(work), cpuMs() - startCpuMs);
@@ -199,7 +202,7 @@ export class HostileMode implements Mode {
   private readonly worstStepNs = new Worst();
   private readonly worstSliceMs = new Worst();
 
-  /** Of all outcomes so far. It depends only on the seeds. */
+  /** A digest of all outcomes so far. It depends only on the seeds. */
   get digest(): string {
     return this.hash.copy().digest('hex').slice(0, 16);
   }
@@ -233,17 +236,20 @@ export class HostileMode implements Mode {
     else this.counts.replies++;
 
     const { warm, warmMs } = onDeepStack(() => this.runWarm(source, seed));
-    // The time of a short run says more about V8's compiler and garbage collector than about the charges.
+    // The duration of a short run depends more on V8's compiler and garbage collector than on the charged steps.
     const steps = Math.max(Math.min(cold.steps, limitsOf(seed).steps), LARGE_STEPS);
     this.worstStepNs.note((1e6 * Math.min(coldMs, warmMs)) / steps, seed);
     if (warm.outcome !== cold.outcome)
       throw new Error(
         `the runs differ\n  cold: ${printable(cold.outcome)}\n  warm: ${printable(warm.outcome)}`,
       );
-    if (this.probeEnvironment() !== this.environment) throw new Error('the next script sees a change');
+    if (this.probeEnvironment() !== this.environment)
+      throw new Error('the script changed the environment of the next script');
   }
 
-  /** Runs a cached script in random slices, between those of another run of itself and of another script. */
+  /**
+   * Runs a cached script in random slices, interleaved with a second run of the same script and with another script.
+   */
   private runWarm(source: string, seed: number): { warm: Run; warmMs: number } {
     const prng = new Prng(seed).stream('slices');
     const limits = limitsOf(seed);

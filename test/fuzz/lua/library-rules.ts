@@ -79,7 +79,7 @@ const TABLES_AND_NUMBERS: Rules = {
 };
 
 const CODECS: Rules = {
-  // The encoding of `data` doesn't depend on the order of keys. That of `wideData` does, so it's decoded again.
+  // The encoding of `data` doesn't depend on key order. The encoding of `wideData` does, so it is decoded again.
   data: `3: {$data, $data} | {$data} | 2: {$field = $data} | {[$dataKey] = $data} | {$data, nil, $data} | {$sortable}`,
   dataLeaf:
     '3: $real | 2: $int | 3: $str | true | false | {} | cjson.null | ($quoted):rep(40) | -2 ^ 31 - $digit | 2 ^ 32 - $digit',

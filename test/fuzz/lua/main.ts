@@ -21,7 +21,7 @@ Modes:
   hostile       hostile programs must throw nothing, stay within their budget, leave nothing
                 behind, and give the same result in a cold and in a warm interpreter
 
-Each program has its own seed: the first has --seed, the next one more. A program that fails is
+Each program has its own seed: it starts at --seed and increases by 1. A program that fails is
 shrunk and printed. With the same --seed and --programs, the hostile mode must print the same
 digest on every version of Node.js.
 
@@ -62,7 +62,7 @@ function positive(text: string): number {
 }
 
 const isDifferential = options.mode === 'differential';
-/** What the mode puts before each program. */
+/** The code that the mode prepends to each program. */
 const preamble = isDifferential ? prelude(options.wording) : '';
 
 async function report(mode: Mode, seed: number, failure: string): Promise<void> {

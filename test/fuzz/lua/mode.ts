@@ -1,9 +1,9 @@
-/** What the two modes of the Lua fuzzer have in common, and the shrinking of a program that fails. */
+/** The interface of the Lua fuzzer's two modes, and the code that shrinks a failing program. */
 
 export interface Mode {
-  /** The program of a seed. Each character is one byte. */
+  /** Generates the program for a seed. Each character is one byte. */
   generate(seed: number): string;
-  /** Runs a program with the other random choices of that seed. Returns what went wrong, or null. */
+  /** Runs a program, using the seed for all other random choices. Returns what went wrong, or null. */
   check(source: string, seed: number): Promise<string | null>;
   /** Statistics of the programs so far. */
   summary(): string;
@@ -28,7 +28,7 @@ export async function shrink(source: string, fails: (source: string) => Promise<
   return lines.join('\n');
 }
 
-/** A byte string for the terminal. */
+/** Formats a byte string for the terminal. */
 export function printable(text: string, lengthMax = 400): string {
   return JSON.stringify(text.length > lengthMax ? `${text.slice(0, lengthMax)}...` : text);
 }

@@ -1,6 +1,6 @@
 /**
- * Random Lua programs that end, and whose replies must be the same in Redis and Quorate. They pass many intermediate values
- * to `T`, and return that trace.
+ * Random Lua programs that terminate, and whose replies must be the same in Redis and Quorate. They pass many
+ * intermediate values to `T`, and return that trace.
  */
 import { Prng } from '../../../src/base/index.js';
 import { Expander, repeated, type Rules } from './grammar.js';
@@ -9,13 +9,13 @@ import { LIBRARY_RULES } from './library-rules.js';
 
 export const KEYS = ['first', 'second'];
 export const ARGUMENTS = ['an argument', '42', '\0\xff\r\n'];
-/** The first element of the reply of a program that ran to its end. */
+/** The first element in the reply of a program that ran to completion. */
 export const END_MARK = 'the end';
 
 /**
- * These helpers hide what the manual leaves open: `show` the order of keys and addresses, `real` the sign of NaN, `rounded`
- * the last bits of `math`, and `scrub` the wording (but not the position) of errors that come from neither the program
- * (which contain OWN) nor a command.
+ * These helpers hide what the manual leaves unspecified. `show` hides key order and addresses, `real` the sign of NaN,
+ * and `rounded` the last bits of `math` results. `scrub` hides the wording (but not the position) of errors, except for
+ * command errors and the program's own errors, which contain OWN.
  */
 export function prelude(comparesWording: boolean): string {
   return `local trace, runs = {}, {}

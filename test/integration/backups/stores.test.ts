@@ -1,6 +1,7 @@
 /**
- * A real folder and a real server for S3 keep the promises of `BackupStore`, and the built program works with that server. The server
- * is SeaweedFS (`weed`, from conda-forge; .ci/run installs it); without it those tests are skipped.
+ * Tests the `BackupStore` contract on a real directory and a real S3 server, and runs the built program against that
+ * server. The server is SeaweedFS (`weed`, from conda-forge), which .ci/run installs. Without it, the S3 tests are
+ * skipped.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -63,7 +64,7 @@ async function keepsItsPromises(store: BackupStore): Promise<void> {
 it('a directory has only complete files', async () =>
   keepsItsPromises(await openStore(sandbox.path('new', 'folder'))));
 
-it('a folder syncs a large file as it grows, so that no burst of writes stalls the log of a node on that disk', async () => {
+it('a directory syncs a large file as it grows, so that no burst of writes stalls the log of a node on that disk', async () => {
   const store = await openStore(sandbox.path('growing'));
   const anyFile = await open(import.meta.filename);
   await anyFile.close();
@@ -115,7 +116,7 @@ describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => 
     vi.stubEnv('AWS_REGION', 'us-east-1');
     vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', SECRET);
-    // This server makes a bucket when its administrator first writes to it.
+    // This server creates a bucket when its administrator first writes to it.
     const store = await openStore('s3://backups');
     const takesWrites = (): Promise<boolean> =>
       store.write('first', asChunks(new Uint8Array(MIB))).then(

@@ -20,13 +20,13 @@ type Step = 'put' | 'create' | 'part' | 'complete' | 'get' | 'head';
 /** Holds the one object `s3://bucket/a/file`. */
 class FakeS3 {
   object = Buffer.alloc(0);
-  /** What happens to the next requests of a step. `cut`: it takes effect, and its response breaks off. */
+  /** The faults for each step's next requests. With `cut`, the request takes effect, but its response is truncated. */
   faults: Partial<Record<Step, ('cut' | number)[]>> = {};
   readonly rangeStarts: number[] = [];
   readonly checksumHeaders: string[] = [];
   private parts: Buffer[] | null = null;
 
-  /** Only the AWS profile has its address, and nothing names a location. */
+  /** Only the AWS profile has the server's address, and no S3 location is configured. */
   async start(): ReturnType<typeof openStore> {
     const server = createServer((request, response) => void this.serve(request, response));
     await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -104,7 +104,7 @@ it('an upload continues with the part that failed, and survives a lost response 
   expect([content.equals(s3.object), s3.checksumHeaders]).toEqual([true, ['md5', 'md5']]);
 });
 
-it('a download that breaks off resumes where it stopped, and ends with a file that is too short', async () => {
+it('an interrupted download resumes where it stopped, and ends if the file is too short', async () => {
   const s3 = new FakeS3();
   s3.object = randomBytes(1000);
   s3.faults = { get: ['cut', 503, 'cut'] };

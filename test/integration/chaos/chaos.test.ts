@@ -1,4 +1,6 @@
-/** A short chaos run (npm run chaos), from the start of five real nodes to the verdict, with every kind of fault to draw from. */
+/**
+ * A short chaos run (`npm run chaos`) on five real nodes, from startup to the verdict. Any kind of fault may be picked.
+ */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { readCommandLine, type CommandLine } from '../../../chaos/options.js';
@@ -25,11 +27,11 @@ it(
     const notes: string[] = [];
     // Moving all of a node's data takes longer than this run.
     const faults = options.faults.filter((kind) => kind !== 'exchange');
-    // Counts, not rates: the seed and the machine's load decide how long they take.
+    // These are counts rather than rates, because the duration depends on the seed and the machine's load.
     const atLeast = { faults: 4, acknowledged: 3000 };
     const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
     const report = reportOf(run, judge(run));
-    // One power cut may take half of so short a run: the harness's own writes and reads count here, too.
+    // One power cut may take half of such a short run, so the harness's own writes and reads count here too.
     const checks = report.checks.filter(({ name }) => name !== 'enough');
     const problems = checks.flatMap((check) => check.problems);
     expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);

@@ -1,4 +1,4 @@
-/** `quorate chaos` of the built program, against a running node that has a key of somebody else. */
+/** Runs the built `quorate chaos` against a running node that holds another application's key. */
 import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -35,13 +35,13 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-it('refuses a cluster that is not marked, and says how to mark it', async () => {
+it('refuses to run on an unmarked cluster, and explains how to mark it', async () => {
   const { code, err } = await quorate('chaos');
   expect(code).toBe(3);
   expect(err).toContain(`quorate config set chaos.allowed on --endpoint ${node.grpc}`);
 });
 
-it('checks a marked cluster, says what it could not check, and leaves no key', async () => {
+it('checks a marked cluster, reports what it could not check, and leaves no keys behind', async () => {
   await mark('on');
   const { out, err } = await quorate('chaos', '--minutes', '0.1', '--faults', 'none', '--json');
   const { checks, unchecked } = JSON.parse(out) as { checks: Check[]; unchecked: string[] };

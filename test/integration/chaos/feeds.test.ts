@@ -52,7 +52,7 @@ it('follow a node through a kill, and end up with the same data as the node', as
 
 it('reject a feed that skips an event', async () => {
   const folder = sandbox.path('liar');
-  // Kind, name, database, version, hash, and no key: all was flushed, by event 2.
+  // Kind, name, database, version and hash, without a key: event 2 flushed everything.
   const events = Buffer.alloc(17);
   events.writeUInt8(6);
   events.writeUInt8(2, 10);

@@ -1,4 +1,7 @@
-/** A round of the fuzzer at each port, and a fault for each of its checks. The tests share one cluster, which the last one ends. */
+/**
+ * Runs one fuzzer round on each port, and injects a fault for each of its checks. The tests share one cluster, which
+ * the last test stops.
+ */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { LIMITS, MIB } from '../../fuzz/checks.js';
@@ -11,7 +14,7 @@ import { connectAs, PASSWORD } from '../../fuzz/logins.js';
 import { recordPeer } from '../../fuzz/peer-inputs.js';
 import { recordResp } from '../../fuzz/resp-inputs.js';
 
-/** For waiting for something that never comes. */
+/** A short timeout, for tests that wait for something that never happens. */
 const IMPATIENT = { ...LIMITS, patienceMs: 200 };
 
 const cluster = new FuzzedCluster();
@@ -55,7 +58,7 @@ it('inputs for RESP and HTTP do no harm, and leave nothing behind', async () => 
     { ...sources.http, draw: (prng) => ({ ...sources.http.draw(prng), isAnswered }) },
     1,
   );
-  // Some get past the login and the schemas of the API, and some don't.
+  // Some inputs get past the API's login and schemas, and some don't.
   expect(answers).toMatch(/200 OK\r\nquorate-correlation-id(.+\r\n)*content-type: application\/json/);
   expect(answers).toContain('"code":"INVALID_ARGUMENT"');
   await fuzzer.checkGrowth();
@@ -74,7 +77,7 @@ it('finds memory and sockets that a node keeps', async () => {
   for (const client of [holder, ...others]) client.close();
 });
 
-// Growth is not checked from here on: the sockets of broken HTTP/2 connections stay for most of a minute.
+// Growth isn't checked from here on, because the sockets of broken HTTP/2 connections stay open for almost a minute.
 it('inputs for gRPC and for the port between nodes do no harm, and get past the handshake', async () => {
   await fuzzer.playRound(sources.grpc, 1);
   await fuzzer.playRound(sources.peer, 1);

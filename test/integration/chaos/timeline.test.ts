@@ -1,4 +1,7 @@
-/** The timeline of a chaos report as a browser shows it: everything is there, no script fails, nothing is loaded from anywhere. */
+/**
+ * Opens a chaos report's timeline in a browser. It must be complete, have no script errors, and load no external
+ * resources.
+ */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -23,7 +26,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-/** The page after its script ran, without the scripts themselves. */
+/** Returns the page after its scripts have run, with the scripts removed. */
 async function shown(html: string): Promise<string> {
   const file = sandbox.path('timeline.html');
   writeFileSync(file, html);

@@ -22,8 +22,8 @@ let nodes: ServerNode[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  // A second and a half without a leader: on a busy machine a process may wait for its turn longer than the usual
-  // 300 ms.
+  // The election timeout is 1.5 s, because on a busy machine a process may wait longer than the usual 300 ms to be
+  // scheduled.
   nodes = await createNodes(sandbox, 3, [
     '--raft-election-ticks',
     '30',
@@ -75,7 +75,7 @@ it(
     const honest = ['OK', 'TRYAGAIN', 'CLUSTERDOWN', 'OUTCOMEUNKNOWN'];
     for (const word of answers.keys()) expect(honest).toContain(word);
     expect(answers.get('OK') ?? 0).toBeGreaterThan(total / 2);
-    // Most of the shards are led elsewhere: it was a flood of forwards.
+    // Other nodes lead most of the shards, so most commands were forwarded.
     expect((await figureOf(entry, 'quorate_forward_total')) - before.forwards).toBeGreaterThan(total / 4);
     expect(before.timedOut).toBeGreaterThan(0); // the first elections count too, which shows that this is the right metric
     expect(await timedOut()).toBe(before.timedOut);

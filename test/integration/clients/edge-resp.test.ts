@@ -24,7 +24,7 @@ beforeAll(async () => {
   node = await startSingle(sandbox, [
     '--limits-connections-max',
     String(CONNECTIONS_MAX),
-    '--limits-request-timeout-ms', // a busy machine must not look like a node that does not serve
+    '--limits-request-timeout-ms', // a busy machine must not cause request timeouts
     '40000',
     // How many replies pile up before the node stops reading depends on timing. With this limit any backlog counts.
     '--limits-output-soft-bytes-max',
@@ -52,7 +52,7 @@ class RawClient {
   readonly socket: net.Socket;
 
   private constructor(port: number) {
-    // Half-open: ending our side leaves the other to the server.
+    // Allow half-open connections, so that closing our side leaves the server's side open.
     this.socket = new net.Socket({ allowHalfOpen: true }).connect(port, '127.0.0.1');
     this.socket.on('error', () => undefined); // a reset is one way to be closed
     this.socket.on('end', () => this.socket.end());
@@ -74,7 +74,7 @@ class RawClient {
     const parts: Buffer[] = [this.received];
     this.socket.on('data', (bytes: Buffer) => {
       parts.push(bytes);
-      // Small answers are looked at as they come; large ones would be copied over and over.
+      // Only small replies are inspected as they arrive. Large replies would be copied over and over.
       this.received = Buffer.concat(parts);
       parts.splice(0, parts.length, this.received);
     });
@@ -132,7 +132,7 @@ describe('a live RESP port', () => {
     client.socket.on('data', (bytes) => (text += String(bytes)));
     client.socket.end('LPOP half\r\n');
     await until(() => client.isClosed, 'it is closed');
-    // A node that takes too long ends the connection, and then has to put the element back.
+    // If the node takes too long, it closes the connection and must then put the element back.
     if (text !== '$3\r\njob\r\n') {
       expect(text).not.toContain('ERR');
       expect(await (await connectPolite()).call('BLPOP', 'half', 0)).toEqual(['half', 'job']);
@@ -223,7 +223,7 @@ describe('a live RESP port', () => {
       if (i % 3 === 0) client.socket.write('*2\r\n$3\r\nGE');
       if (i % 3 === 1) client.socket.end('*1\r\n$4\r\nPING\r\n');
     }
-    // Those that ended their side get their answer, and then the rest of the connection is closed.
+    // Clients that closed their sending side get their reply, and then the node closes the connection.
     const ended = slow.filter((_, i) => i % 3 === 1);
     await until(() => ended.every((client) => client.isClosed), 'half-closed ones are closed');
     expect(ended.map((client) => client.text)).toEqual(ended.map(() => '+PONG\r\n'));
@@ -285,7 +285,7 @@ describe('a live RESP port', () => {
     expect(bad.map(({ client, asked }) => [asked, client.text])).toEqual(
       bad.map(({ asked, answer }) => [asked, answer]),
     );
-    // Announced and never sent.
+    // These clients announce a length but never send the data.
     const waiting = await Promise.all(Array.from({ length: 100 }, () => RawClient.open(node.ports.resp)));
     for (const client of waiting) client.socket.write('*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2097152\r\nabc');
     await untilClients(other, 101);

@@ -71,7 +71,7 @@ interface Answer {
   readonly message: string;
 }
 
-/** One gRPC call of these bytes; resolves with its status, or with what closed it. */
+/** Makes one gRPC call with these bytes. Resolves with its status, or with the reason that it was closed. */
 function call(
   path: string,
   body: readonly Uint8Array[],
@@ -103,7 +103,7 @@ function call(
   });
 }
 
-/** A message's five bytes: whether it is compressed, and its length. */
+/** A message's five-byte prefix: the compression flag and the length. */
 function prefix(bytes: number, isCompressed = false): Buffer {
   const header = Buffer.alloc(5);
   header[0] = isCompressed ? 1 : 0;

@@ -16,13 +16,13 @@ import {
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
-/** The machine may be busy with other things: how long processes may take to come up. */
+/** How long processes may take to start on a busy machine. */
 const SLOW_MS = 60_000;
 const MIB = 1024 * 1024;
 const STREAM_OPERATIONS = 6000;
 const STREAM_KEYS = 300;
 const WRONG_SHOWN = 5;
-/** What a change of leaders may cost an operation. */
+/** The errors that a leader change may cause. */
 const RETRYABLE = [
   'REASON_OUTCOME_UNKNOWN',
   'REASON_UNAVAILABLE',
@@ -30,7 +30,9 @@ const RETRYABLE = [
   'REASON_DEADLINE_EXCEEDED',
   'REASON_NOT_LEADER',
 ];
-/** Leaders stay here, however slow the machine and its disk are with other work: a change would end calls as unknown. */
+/**
+ * Keep leaders stable even on a slow machine or disk, because a leader change would leave calls with unknown outcomes.
+ */
 const FLAGS = ['--raft-tick-ms', '200', '--raft-disk-stall-ms', '60000'];
 
 let sandbox: Sandbox;
@@ -224,7 +226,7 @@ describe('gRPC on a cluster of three', () => {
     await until(() => ended !== '', 'the stream ends', SLOW_MS);
     expect(ended).toBe('in order');
     expect(results.size).toBe(STREAM_OPERATIONS);
-    // A leader that is lost on the way (a busy machine) makes its keys uncertain; the others are exact.
+    // If a busy machine causes a leader change, that shard's keys become uncertain. All other keys must be exact.
     const uncertain = new Set<string>();
     for (const [id, , , name] of expected) {
       const error = results.get(id)?.['error'] as Fields | null;
@@ -268,7 +270,7 @@ describe('gRPC on a cluster of three', () => {
     const codes = new Set((await Promise.all(outcomes)).map((outcome) => outcome.code));
     for (const code of codes) expect(['OK', 'CANCELLED', 'DEADLINE_EXCEEDED']).toContain(code);
     await settled();
-    // Whatever became of them: each key has the one value that was written, or none; each counter 1 or none.
+    // Whatever happened to the calls, each key is missing or has the written value, and each counter is missing or 1.
     for (let i = 0; i < 200; i += 20) {
       const read = await ok('Get', { key: key(`e99:${i}`) });
       expect(['', 'v']).toContain(String(read['value']));

@@ -20,7 +20,7 @@ function startRedis(context: { skip(reason: string): void }): Promise<Server> {
   return redisIn(sandbox);
 }
 
-it('random Lua programs get the replies of Redis', async (context) => {
+it('random Lua programs get the same replies as in Redis', async (context) => {
   const mode = new DifferentialMode(await startRedis(context), inProcessQuorate());
   for (let seed = 1; seed <= PROGRAMS; seed++)
     expect(await mode.check(mode.generate(seed), seed), `seed ${seed}`).toBeNull();

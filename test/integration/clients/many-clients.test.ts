@@ -18,7 +18,8 @@ const sockets: net.Socket[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  // The smallest journal: LevelDB begins a new file after every 512 KiB, and the log a new generation after 12 MiB.
+  // Use the smallest journal, so that LevelDB starts a new file every 512 KiB, and the log starts a new generation
+  // after 12 MiB.
   node = await startSingle(sandbox, ['--memory-max', '16mb', '--log-sync', 'false'], {
     wrap: ['prlimit', `--nofile=${OPEN_FILES_MAX}:${OPEN_FILES_MAX}`],
   });
@@ -33,7 +34,7 @@ interface IdleClient {
   isClosed: boolean;
 }
 
-/** Connects, and says nothing. */
+/** Connects and sends nothing. */
 function connectIdle(port: number): IdleClient {
   const client: IdleClient = { heard: '', isClosed: false };
   const socket = net.connect(port, '127.0.0.1');

@@ -1,6 +1,6 @@
 /**
- * Publish and subscribe, keyspace notifications and client-side caching with ioredis and node-redis, between three real
- * processes: each client at another node. Later two of them are killed, one after the other.
+ * Tests pub/sub, keyspace notifications and client-side caching with ioredis and node-redis on three real processes.
+ * Each client uses a different node. Later tests kill two of the nodes, one after the other.
  */
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
@@ -117,7 +117,7 @@ it('keyspace notifications come from every shard, including for expired keys', a
   await until(() => expected.every((event) => events.has(event)), 'all events have come');
 });
 
-it("node-redis' client-side cache keeps no old value, although a node is killed", async () => {
+it("node-redis' client-side cache keeps no stale value, even when a node is killed", async () => {
   const cached = createClient({
     url: `redis://127.0.0.1:${nodeAt(1).ports.resp}`,
     RESP: 3,
@@ -141,7 +141,7 @@ it("node-redis' client-side cache keeps no old value, although a node is killed"
   }
 });
 
-it('a client whose node is killed subscribes again at another, and misses only what came in between', async () => {
+it('a client whose node is killed resubscribes at another node, and misses only the messages in between', async () => {
   const heard: string[] = [];
   const subscriber = new Redis({
     host: '127.0.0.1',

@@ -1,6 +1,6 @@
 /**
- * A cluster of one shard, for programs that need what one Redis server promises: commands with any keys are atomic. Also,
- * databases that clients choose by their `db` option, through a restart of all nodes.
+ * Tests a single-shard cluster, for programs that need a single Redis server's guarantee that commands are atomic
+ * across any keys. Also tests that a client's `db` option survives a restart of all nodes.
  */
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';

@@ -1,7 +1,6 @@
 /**
- * A client in another language, made from the protos alone: Python's, with the stubs that its plugin for protoc writes.
- * It shows that the service is plain gRPC. Needs Debian's python3-grpcio, python3-protobuf, protobuf-compiler and
- * protobuf-compiler-grpc.
+ * Tests a Python client that protoc generates from the protos alone, which shows that the service is standard gRPC.
+ * Needs Debian's python3-grpcio, python3-protobuf, protobuf-compiler and protobuf-compiler-grpc.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -48,7 +47,7 @@ print("all is well")
 let sandbox: Sandbox;
 let node: ServerNode;
 
-/** What is missing of the tools, or null. */
+/** Describes the missing tool, or returns null if all tools are installed. */
 function missing(): string | null {
   const runs = (command: string, ...words: string[]): boolean => spawnSync(command, words).status === 0;
   if (!runs('protoc', '--version')) return 'protoc';
@@ -67,7 +66,7 @@ afterAll(async () => {
   if (MISSING === null) await sandbox.close();
 });
 
-it('a Python client made from the protos sets and gets, streams, watches, and reads why a call failed', (context) => {
+it('a Python client generated from the protos sets, gets, streams, watches, and reads why a call failed', (context) => {
   if (MISSING !== null) context.skip(`${MISSING} is not installed (apt-get install ${PACKAGES})`);
   const stubs = sandbox.path('stubs');
   mkdirSync(stubs);

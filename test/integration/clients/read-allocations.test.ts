@@ -13,7 +13,7 @@ const READS = 20_000;
 const ROUNDS = 25;
 const BYTES_A_READ_MAX = 2;
 
-/** Bytes of heap for each read, of the middle round. */
+/** Returns the heap bytes allocated per read in the median round. */
 function heapBytesARead(read: (i: number) => void): number {
   const rounds: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {

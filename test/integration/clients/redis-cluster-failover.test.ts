@@ -16,7 +16,7 @@ import {
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
-/** Acknowledged by each client before the kill, and again after it. */
+/** How many acknowledged writes each client needs before the kill, and again after it. */
 const WRITES_MIN = 50;
 /** Writes in flight per client. */
 const LANES = 4;

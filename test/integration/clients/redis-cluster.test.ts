@@ -1,7 +1,7 @@
 /**
- * Stock Redis clients against three real processes: redis-cli -c and redis-benchmark --cluster, ioredis and node-redis,
- * plain through `forward` listeners and as Cluster clients through `moved` ones. A leader that is killed under load:
- * redis-cluster-failover.test.ts.
+ * Runs stock Redis clients against three real processes: redis-cli -c, redis-benchmark --cluster, ioredis and
+ * node-redis. Standalone clients use `forward` listeners, and Cluster clients use `moved` listeners.
+ * redis-cluster-failover.test.ts covers killing a leader under load.
  */
 import { spawn } from 'node:child_process';
 import { Cluster, Redis } from 'ioredis';
@@ -48,7 +48,7 @@ function nodeAt(index: number): ServerNode {
   return node;
 }
 
-/** What a tool printed; rejects when it did not end with 0. */
+/** Returns a tool's output. Rejects if the tool exits with a nonzero code. */
 function runTool(command: string, words: readonly string[], input: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn(command, words, { stdio: ['pipe', 'pipe', 'pipe'] });
@@ -66,7 +66,7 @@ function runTool(command: string, words: readonly string[], input: string): Prom
 const numbered = Array.from({ length: KEYS }, (_, i) => i);
 
 describe.skipIf(!HAS_TOOLS)(
-  'the tools of Redis (skipped where redis-cli or redis-benchmark is not installed)',
+  'the Redis tools (skipped if redis-cli or redis-benchmark is not installed)',
   () => {
     it('redis-cli -c follows redirects from any node', async () => {
       const ports = nodes.map((node) => String(node.ports.moved));
@@ -115,7 +115,7 @@ describe.skipIf(!HAS_TOOLS)(
 );
 
 describe('ioredis', () => {
-  it('plain: single commands, pipelines and keys of many slots through one node', async () => {
+  it('standalone: single commands, pipelines and keys in many slots through one node', async () => {
     const client = new Redis(nodeAt(1).ports.resp, '127.0.0.1');
     try {
       await Promise.all(numbered.map((i) => client.set(`io:${i}`, String(i))));
@@ -158,7 +158,7 @@ describe('ioredis', () => {
 });
 
 describe('node-redis', () => {
-  it('plain: single commands, pipelines and keys of many slots through one node', async () => {
+  it('standalone: single commands, pipelines and keys in many slots through one node', async () => {
     const client = await createClient({ url: `redis://${nodeAt(2).resp}` }).connect();
     try {
       await Promise.all(numbered.map((i) => client.set(`nr:${i}`, String(i))));
@@ -185,7 +185,7 @@ describe('node-redis', () => {
       await client.mSet(['{nrc}a', '1', '{nrc}b', '2']);
       expect(await client.mGet(['{nrc}a', '{nrc}b', '{nrc}none'])).toEqual(['1', '2', null]);
       expect(await client.multi().set('{nrc}p', '1').incr('{nrc}p').execAsPipeline()).toEqual(['OK', 2]);
-      // This client splits by slot what the server would refuse as a whole.
+      // This client splits the command by slot. The server would reject it as a whole.
       expect(await client.mGet(['nrc:1', 'nrc:2'])).toEqual(['1', '2']);
     } finally {
       client.destroy();
@@ -233,7 +233,7 @@ async function myId(address: string): Promise<string> {
   return id;
 }
 
-/** One that no node of this test has. */
+/** Returns a port that no node in this test uses. */
 async function otherPort(): Promise<number> {
   const taken = new Set(nodes.flatMap((node) => Object.values(node.ports)));
   for (;;) {

@@ -1,6 +1,7 @@
 /**
- * The two packages as their users get them: packed in a fresh clone, and unpacked below the node_modules of two projects. One has
- * only `@quorate/client`, the other `quorate` too. The recipes of their documents run there.
+ * Tests the two packages as users get them: packed in a fresh clone, and unpacked into the node_modules of two
+ * projects. One project has only `@quorate/client`, and the other also has `quorate`. The examples from their docs run
+ * in these projects.
  */
 import { spawn } from 'node:child_process';
 import {
@@ -36,7 +37,7 @@ const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
 const TSC_6 = path.resolve('node_modules/typescript/bin/tsc');
 const TSC_7 = path.resolve('node_modules/typescript-native/bin/tsc');
 
-/** Writes and reads, and fails to connect: nobody listens on port 1. The process has to end by itself. */
+/** Writes, reads, and then fails to connect, because nothing listens on port 1. The process must exit on its own. */
 const USE = `(async () => {
   const cache = await connect('quorate://' + process.env.ENDPOINT + '?deadline=60s');
   await cache.set('k', Buffer.from('v'));
@@ -51,7 +52,7 @@ const requiring = (name: string): string => `const { connect, QuorateError } = r
 
 let folder = '';
 let cluster: TestCluster | undefined;
-/** The folders of the projects. */
+/** The project directories. */
 let withClient = '';
 let withBoth = '';
 
@@ -90,7 +91,7 @@ async function pack(clone: string, what: string): Promise<string> {
   return path.join(clone, String(out.trim().split('\n').at(-1)));
 }
 
-/** Makes a project with the packages of these archives, and links to those that they depend on. */
+/** Creates a project with the packages from these archives, and links to their dependencies. */
 async function install(name: string, archives: Readonly<Record<string, string>>): Promise<string> {
   const project = path.join(folder, name);
   for (const [packageName, archive] of Object.entries(archives)) {
@@ -141,7 +142,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-/** The programs of a document, each with the heading above it and the lines that it says it prints. */
+/** Returns a page's programs, each with its heading and its documented output. */
 function recipesOf(page: string): { title: string; program: string; out: string }[] {
   const found = readFileSync(page, 'utf8').matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm);
   return [...found].map(([, title = '', program = '']) => ({
@@ -317,7 +318,7 @@ describe('the types', () => {
     ['node16', TSC_7, { module: 'node16' }, ['use.cts', 'use.mts']],
     ['bundler', TSC_7, { module: 'esnext' }, ['use.ts']],
   ])(
-    'hold with moduleResolution %s, without skipLibCheck and without the types of Node.js',
+    'compile with moduleResolution %s, without skipLibCheck and without the Node.js types',
     async (moduleResolution, tsc, more, files) => {
       for (const file of files) writeFileSync(path.join(withBoth, file), program);
       const strict = { strict: true, skipLibCheck: false, types: [], noEmit: true };

@@ -1,6 +1,6 @@
 /**
- * The SDK against three real processes: every method, and a leader killed under load. What was acknowledged is there,
- * every call is settled in time, and an increment of unknown outcome is counted once or not at all.
+ * Tests the SDK against three real processes: every method, and a leader that is killed under load. Acknowledged writes
+ * must survive, every call must settle in time, and an increment with an unknown outcome must count at most once.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { BatchError, connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
@@ -16,7 +16,7 @@ import {
 const SHARDS = 8;
 const WORKERS = 16;
 const COUNTERS = 8;
-/** Three processes start, on a machine that may be busy. */
+/** The time for three processes to start on a busy machine. */
 const START_MS_MAX = 120_000;
 /** Calls get 5 s; on a busy machine a timer may be late. */
 const SETTLED_MS_MAX = 8000;
@@ -125,7 +125,7 @@ describe('every method', () => {
     expect([deleted[0], deleted.slice(1).every(Boolean)]).toEqual([false, true]);
   });
 
-  it('keeps the results of the others when an item fails', async () => {
+  it('keeps the results of the other items when one fails', async () => {
     const tooLarge = new Uint8Array(9 * 1024 * 1024);
     const error: unknown = await cache
       .setMany([
@@ -141,7 +141,7 @@ describe('every method', () => {
     expect(await cache.get('ok', { as: 'string' })).toBe('1');
   });
 
-  it('keeps the order of calls on a key that are not waited for', async () => {
+  it('keeps the order of calls on a key, even if they are not awaited', async () => {
     const calls: Promise<unknown>[] = [];
     for (let i = 0; i < 500; i++) calls.push(cache.set('order', String(i)));
     const read = cache.get('order', { as: 'string' });
@@ -183,7 +183,7 @@ interface Tally {
   slowestMs: number;
 }
 
-/** Sets keys of its own and counts up, one call after the other, until told to stop. */
+/** Sets its own keys and increments a counter, one call at a time, until it is stopped. */
 async function work(name: string, tally: Tally, isOver: () => boolean): Promise<void> {
   for (let i = 0; !isOver(); i++) {
     const counter = i % COUNTERS;

@@ -1,6 +1,7 @@
 /**
- * Sessions on three real processes: increments through the SDK while leaders are handed over and killed. Under sessions
- * the SDK repeats what it lost, so that the sums are those of the acknowledged increments, exactly where none is unknown.
+ * Tests sessions on three real processes, with SDK increments while leaders are transferred and killed. With sessions,
+ * the SDK retries lost writes, so each sum must equal the number of acknowledged increments unless an outcome is
+ * unknown.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
@@ -17,7 +18,7 @@ const SHARDS = 4;
 const COUNTERS = 8;
 const KILLS = 2;
 const START_MS_MAX = 120_000;
-/** A killed node is back, and leads again, well within it, also on a busy machine. */
+/** Long enough for a killed node to restart and lead again, even on a busy machine. */
 const DEADLINE = '40s';
 
 let sandbox: Sandbox;
@@ -97,9 +98,9 @@ it(
       expect(sum).toBeGreaterThanOrEqual(acknowledged);
       expect(sum).toBeLessThanOrEqual(acknowledged + unknown);
     }
-    // Sessions repeat until the deadline, and every shard had a leader again long before.
+    // Sessions retry until the deadline, and every shard had a new leader long before that.
     expect(counters.map(({ unknown, refused }) => [unknown, refused])).toEqual(counters.map(() => [0, 0]));
-    // Told by a node that was never killed.
+    // Read the metrics from a node that was never killed.
     const text = await (await fetch(`http://127.0.0.1:${nodes[2]?.ports.http ?? 0}/metrics`)).text();
     expect(text).toMatch(/^quorate_sessions\{shard="\d+"\} [1-9]/m);
   },

@@ -1,6 +1,6 @@
 /**
- * Tools that watch a Redis server show the truth: redis-cli's own, and Prometheus' exporter for Redis. On four nodes, each of
- * which has replicas of some shards only. Tools that are not installed are skipped.
+ * Redis monitoring tools must report correct numbers: redis-cli and the Prometheus Redis exporter. The cluster has four
+ * nodes, so each node has replicas of only some shards. Tools that aren't installed are skipped.
  */
 import { spawn } from 'node:child_process';
 import { Redis } from 'ioredis';
@@ -37,7 +37,7 @@ function portOf(index: number): number {
   return nodes[index]?.ports.resp ?? 0;
 }
 
-/** What redis-cli prints until it ends, or until `isEnough`. */
+/** Returns the output of redis-cli once it exits or `isEnough` returns true. */
 function runCli(words: readonly string[], isEnough: (out: string) => boolean = () => false): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn('redis-cli', words, { stdio: ['ignore', 'pipe', 'inherit'] });
@@ -70,7 +70,7 @@ it.skipIf(!hasTool('redis-cli'))(
   },
 );
 
-it.skipIf(!hasTool(EXPORTER))('the exporter understands every figure', async () => {
+it.skipIf(!hasTool(EXPORTER))('the exporter can parse every metric', async () => {
   const address = `127.0.0.1:${(await nodePorts(1))[0]?.http}`;
   const flags = ['-redis.addr', `redis://127.0.0.1:${portOf(0)}`, '-web.listen-address', address];
   const exporter = spawn(EXPORTER, flags, { stdio: 'ignore' });

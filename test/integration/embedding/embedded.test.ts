@@ -1,4 +1,7 @@
-/** `quorate/embedded`: a node in the process of this test. The recipes of docs/guides/embedding.md show restarts and joins. */
+/**
+ * Tests `quorate/embedded` with a node in the test's process. The examples in docs/guides/embedding.md cover restarts
+ * and joins.
+ */
 import { mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -43,7 +46,7 @@ async function start({ settings, ...options }: Partial<StartNodeOptions> = {}): 
   return node;
 }
 
-it('listens where its settings say, and leaves the process alone', async () => {
+it('listens on the configured addresses, and does not interfere with the process', async () => {
   const stateOfProcess = (): unknown => [
     process.eventNames().map((name) => [name, process.listenerCount(name)]),
     os.getPriority(),
@@ -76,7 +79,7 @@ it('finishes the calls in flight before it stops', async () => {
   expect(await (await start()).client.get('count', AS_STRING)).toBe('100');
 });
 
-it('refuses a data directory that is in use, also by another name, and does not disturb its node', async () => {
+it('refuses a data directory that is in use, even under another path, and does not disturb its node', async () => {
   const { client } = await start();
   symlinkSync(folder, path.join(folder, 'link'));
   for (const dataDir of [path.join(folder, 'data'), path.join(folder, 'link', 'data')]) {
@@ -107,7 +110,7 @@ it('stops without ending the process when its code throws, and has every acknowl
   expect(await (await start()).client.get('k', AS_STRING)).toBe('v');
 });
 
-it('gives up on a cluster that is not there, and frees its directory', async () => {
+it('gives up on a cluster that does not exist, and releases its directory', async () => {
   await expect(start({ join: ['127.0.0.1:1'], deadline: '100ms' })).rejects.toMatchObject({
     code: 'UNAVAILABLE',
     message: expect.stringContaining('the node is not ready after 100 ms') as string,

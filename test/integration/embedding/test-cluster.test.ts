@@ -1,4 +1,4 @@
-/** `quorate/testing`: real nodes in the process of this test. The tests share one cluster, and leave it whole. */
+/** Tests `quorate/testing` with real nodes in the test's process. The tests share one cluster, and leave it healthy. */
 import { existsSync, readdirSync, readlinkSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
@@ -74,7 +74,7 @@ describe('a test cluster', () => {
   });
 
   it('keeps its data when all nodes are killed in the middle of writes', async () => {
-    // One write for each key: of several writes to a key that are lost in flight, the client resends only the last.
+    // Each key gets one write, because if several writes to a key are lost in flight, the client resends only the last.
     const keys = Array.from({ length: 200 }, (_, i) => `count:${i}`);
     const counts = keys.map((key) => cache.increment(key));
     await counts[0];
@@ -156,7 +156,7 @@ describe('the clock of a test cluster', () => {
     expect(log.map(({ event }) => event)).toContain('node is a cluster member');
   });
 
-  it('moves for clients too, whose timers fire', async () => {
+  it('also advances for clients, whose timers fire', async () => {
     await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
     const waiting = expect(cache.get('k', { deadline: '1h' })).rejects.toMatchObject({
       name: 'QuorateError',

@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 
 import { FIRST_TEA_CENTS, ORDERS_MAX, type Exchange } from './wrong-pages.js';
 
-/** Between two requests of one customer. It bounds the load, and no check depends on it. */
+/** The pause between a customer's requests. It limits the load, and no check depends on it. */
 const PAUSE_MS = 10;
 
 interface Login {
@@ -37,7 +37,7 @@ export class Customers {
         while (!this.isStopped) await visit();
       }),
     );
-    // `stop` rejects with it.
+    // `stop` rejects with this error.
     this.ended.catch(() => undefined);
   }
 
@@ -54,7 +54,7 @@ export class Customers {
     await pause(10 * PAUSE_MS);
   }
 
-  /** A new user orders more than is allowed, at both servers at once, logs out, and comes back with the old cookie. */
+  /** A new user exceeds the order limit at both servers at once, logs out, and returns with the old cookie. */
   private async shop(server: number): Promise<void> {
     const login = await this.logIn(server, `${this.name}-${++this.buyers}`);
     if (login === null) return;
@@ -85,7 +85,7 @@ export class Customers {
       buy: `buy/${product}`,
       price: `price/${product}?cents=${cents}`,
     }[action];
-    // A connection is not used twice: a server may close an idle one just when the next request is sent.
+    // Connections aren't reused, because a server may close an idle connection just as the next request is sent.
     const headers = { cookie, connection: 'close' };
     const asked = { server, action, product, cents, user, sentMs: performance.now() };
     const index = this.history.push({ ...asked, answeredMs: Infinity, status: 503, page: {} }) - 1;

@@ -1,4 +1,7 @@
-/** examples/shop as real processes: the commands of its README, a run in which nodes are killed, and a run with planted faults. */
+/**
+ * Runs examples/shop as real processes: the commands in its README, a run with killed nodes, and a run with planted
+ * faults.
+ */
 import { spawn } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -10,7 +13,7 @@ import { hasTool, Running, until } from '../../../chaos/processes/process-cluste
 import { Customers } from './customers.js';
 import { dueCents, findWrongPages, type Exchange } from './wrong-pages.js';
 
-/** Pieces of shop.mjs, each with what replaces it. */
+/** Fragments of shop.mjs, each with its replacement. */
 const FAULTS = {
   price: ['await products.delete(id);', ''],
   stock: ['cache.withLock(`shop-lock:${id}`, ', '((work) => work({}))('],
@@ -30,7 +33,10 @@ afterAll(async () => {
   await cluster.close();
 });
 
-/** Returns the addresses of the two web servers. They share the output of main.mjs, so `kill` waits for their end too. */
+/**
+ * Returns the addresses of the two web servers. They share the output of main.mjs, so `kill` also waits for them to
+ * exit.
+ */
 async function startShop(shop = 'examples/shop'): Promise<string[]> {
   const env = { ...process.env, PORTS: '0,0', QUORATE_ENDPOINTS: cluster.endpoints.join() };
   const main = new Running(spawn(process.execPath, [path.join(shop, 'main.mjs')], { env }));
@@ -41,7 +47,7 @@ async function startShop(shop = 'examples/shop'): Promise<string[]> {
   return urls();
 }
 
-/** Waits until, in requests from now on, each server has answered all that can be wrong. */
+/** Waits until each server has served new requests of every kind that the checker can find wrong. */
 async function untilAllIsServed({ history }: Customers): Promise<void> {
   const from = history.length;
   await until(() => {
@@ -61,7 +67,7 @@ async function untilAllIsServed({ history }: Customers): Promise<void> {
   }, 'both servers serve pages, prices, orders and logouts');
 }
 
-it('the commands of the README print what it says', async (context) => {
+it('the commands in the README print the documented output', async (context) => {
   if (!hasTool('curl')) context.skip('curl is not installed');
   const [first = '', second = ''] = await startShop();
   const blocks = readFileSync('examples/shop/README.md', 'utf8').matchAll(/^```sh\n([^]*?)^```$/gm);
@@ -95,7 +101,7 @@ it('no page is wrong while the leader of a row, and then that of its lock, is ki
   expect(findWrongPages(customers.history)).toEqual([]);
 });
 
-it('the database refuses a holder of the lock after a later one has read the row', async () => {
+it('the database rejects a lock holder once a later holder has read the row', async () => {
   const program = `
     import { connectDatabase, serveDatabase } from './examples/shop/database.mjs';
     const database = connectDatabase(await serveDatabase());

@@ -1,4 +1,4 @@
-/** Each program in examples/ prints what its comments say, and ends by itself. */
+/** Each program in examples/ prints the output that its comments show, and exits on its own. */
 import { spawn } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';

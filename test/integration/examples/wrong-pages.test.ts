@@ -1,4 +1,4 @@
-/** The checker of the shop, on histories that are just right and just wrong. */
+/** Tests the shop's checker on histories that are barely valid and barely invalid. */
 import { expect, it } from 'vitest';
 
 import { findWrongPages, type Exchange } from './wrong-pages.js';

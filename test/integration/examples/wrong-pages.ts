@@ -1,11 +1,11 @@
 /**
  * Finds the wrong pages in a history of requests to the shop, as examples/shop/README.md defines them.
  *
- * All times are of one clock, the customers'. A request is stamped before it is sent, and an answer after it has come. So a slow
- * machine can hide a wrong page, but never makes a right one look wrong.
+ * All times come from the customers' clock. A request is timestamped before it is sent, and a response after it
+ * arrives. So a slow machine can hide a wrong page, but never makes a correct page look wrong.
  */
 
-/** What the shop promises. They are stated again here, so that a change of the shop can't loosen the check. */
+/** The shop's guarantees. They are repeated here, so that a change to the shop can't loosen the check. */
 export const MAX_STALE_MS = 250;
 export const ORDERS_MAX = 5;
 export const FIRST_TEA_CENTS = 450;
@@ -13,12 +13,12 @@ const STOCK: Readonly<Record<string, number>> = { tea: 100_000, teapot: 3 };
 
 export interface Exchange {
   readonly server: number;
-  /** Only the tea is viewed and gets new prices, which rise: so the higher price is the newer one. */
+  /** Only the tea is viewed and repriced. Its price only rises, so the higher price is the newer one. */
   readonly action: 'login' | 'logout' | 'view' | 'buy' | 'price';
   readonly product?: string;
-  /** The price that is asked for. */
+  /** The requested price. */
   readonly cents?: number;
-  /** Whose cookie was sent. Null: none, or one whose logout was acknowledged. */
+  /** The user whose cookie was sent. Null if there was no cookie, or if its logout had been acknowledged. */
   readonly user: string | null;
   readonly sentMs: number;
   readonly answeredMs: number;
@@ -31,10 +31,10 @@ export interface WrongPage {
   readonly exchange: Exchange;
 }
 
-/** 503 says "I don't know", which is never wrong. 401 and 403 are judged with the sessions. */
+/** 503 means that the outcome is unknown, which is never wrong. 401 and 403 are checked against the sessions. */
 const STATUSES = { login: [200], logout: [200], view: [200], buy: [200, 401, 409, 429], price: [200, 403] };
 
-/** The history has all requests that were sent. It is shorter than a session and a window of the limiter. */
+/** The history must contain every request that was sent, and span less time than a session or a rate limit window. */
 export function findWrongPages(history: readonly Exchange[]): WrongPage[] {
   const known = history.filter(({ status }) => status !== 503);
   const as = (kind: WrongPage['kind'], found: Exchange[]): WrongPage[] =>
@@ -51,7 +51,7 @@ export function findWrongPages(history: readonly Exchange[]): WrongPage[] {
   ];
 }
 
-/** The lowest price that a page may have which is requested at this moment. */
+/** The lowest price that a page requested at this time may show. */
 export function dueCents(history: readonly Exchange[], sentMs: number): number {
   const isDue = ({ action, status, answeredMs }: Exchange): boolean =>
     action === 'price' && status === 200 && answeredMs + MAX_STALE_MS < sentMs;
@@ -84,7 +84,7 @@ function hasWrongUser({ action, status, user, page }: Exchange): boolean {
   return (status === 401) !== (user === null);
 }
 
-/** An order that ended with 503 may have been counted, or not. One that found nothing in stock was. */
+/** An order that got a 503 may or may not have been counted. An order that found nothing in stock was counted. */
 function wrongLimits(history: readonly Exchange[]): Exchange[] {
   const orders = history.filter(({ action, user }) => action === 'buy' && user !== null);
   const hasPassed = ({ status }: Exchange): boolean => status === 200 || status === 409;

@@ -54,7 +54,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   let page: Page;
   let api: OpenApiClient;
   let url = '';
-  /** Errors of scripts, violations of the page's policy, and requests to other hosts. */
+  /** Script errors, violations of the page's security policy, and requests to other hosts. */
   const faults: string[] = [];
 
   const see = (text: string | RegExp): Promise<void> => page.getByText(text).first().waitFor();
@@ -101,7 +101,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .getByText(PAGES[id] as RegExp)
       .first()
       .waitFor();
-  /** Answers the console's stream with these events. When it connects again for the same page, it gets no answer. */
+  /** Serves these events on the console's stream. If the console reconnects for the same page, it gets no response. */
   const simulate = async (body: string): Promise<void> => {
     const served = new Set<string>();
     await page.route('**/v1/live?*', async (route) => {
@@ -114,7 +114,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
 
   beforeAll(async () => {
     sandbox = new Sandbox();
-    // Leaders stay, however busy the machine is: no click must fail for an election.
+    // Keep leaders stable even on a busy machine, so that no click fails because of an election.
     const patient = [
       '--raft-election-ticks',
       '40',
@@ -130,7 +130,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       api = await OpenApiClient.from(`${url}v1/openapi.json`);
     };
     await connect();
-    // The console's node is to be the only voter of the meta group, since the other one is stopped at the end.
+    // The console's node must be the meta group's only voter, because the other node is stopped at the end.
     if ((await api.call('whoami')).body['node'] !== (await api.call('cluster')).body['coordinator'])
       nodes.reverse();
     await connect();
@@ -332,7 +332,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .getByRole('button', { name: 'Drain' })
       .click();
     await see(/Node \d will move all its replicas to other nodes/);
-    // The buttons of the plan's table are no answer.
+    // Clicking a button in the plan's table doesn't answer the dialog.
     await answer('Shard');
     await page.locator('dialog th[aria-sort]').waitFor();
     expect(await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).isEnabled()).toBe(true);

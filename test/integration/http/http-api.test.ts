@@ -27,7 +27,7 @@ let other: OpenApiClient;
 const urlOf = (node: number, path: string): string => `http://127.0.0.1:${nodes[node]?.ports.http}${path}`;
 
 beforeAll(async () => {
-  // Leaders stay, however busy the machine is: a write must not end with an unknown outcome here.
+  // Keep leaders stable even on a busy machine, so that no write has an unknown outcome.
   const patient = [
     '--raft-election-ticks',
     '40',
@@ -43,7 +43,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-/** The events up to the first that fulfils the condition. */
+/** Reads events up to the first one that meets the condition. */
 async function readUntil(events: Events, isLast: (event: ServerEvent) => boolean): Promise<ServerEvent[]> {
   const read: ServerEvent[] = [];
   for (;;) {
@@ -144,7 +144,7 @@ describe('keys', () => {
     await api.call('deleteKey', key);
   });
 
-  it('have a result each in a batch', async () => {
+  it('each get their own result in a batch', async () => {
     const operations = [
       { op: 'set', key: 'n', value: '41', ifVersion: 0 },
       { op: 'increment', key: 'n' },
@@ -215,7 +215,7 @@ describe('administration', () => {
       ]);
   });
 
-  it('answers as the document says', async () => {
+  it('responds as the OpenAPI document specifies', async () => {
     for (const id of ['cluster', 'configList', 'upgradeStatus', 'usersList', 'whoami', 'doctor', 'load'])
       expect([id, (await api.call(id)).status]).toEqual([id, 200]);
     for (const atNode of [1, 2])

@@ -1,4 +1,6 @@
-/** What `/v1/live` would send of a cluster that is too large, or for a time that is too long, to be run in a test. */
+/**
+ * Simulates what `/v1/live` would send for a cluster that is too large, or a period that is too long, to run in a test.
+ */
 import type { Load } from '../../../src/api/http/cluster-load.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 
@@ -77,7 +79,7 @@ export function thousandNodes(): string {
   );
 }
 
-/** The samples of a day, a minute in each event. The last one has 4,242 requests a second. */
+/** A day of samples, with one minute in each event. The last sample has 4,242 requests per second. */
 export function dayOfSamples(): string {
   return numbers(1440)
     .map((minute) => {

@@ -1,4 +1,4 @@
-/** Real processes of a build with a planted bug in apply, and data directories of an older format. */
+/** Tests real processes with a planted bug in apply, and with data directories in an older format. */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 

@@ -1,6 +1,6 @@
 /**
- * Three real processes: one killed under load, then all of them. Whatever was acknowledged has to be readable, and
- * every shard writable again.
+ * Kills one of three real processes under load, and then all of them. Every acknowledged write must be readable, and
+ * every shard must become writable again.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -15,7 +15,7 @@ import {
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
-/** One key for each of these lands in every shard with near certainty. */
+/** With this many keys, every shard almost certainly gets one. */
 const PROBE_KEYS = 400;
 /** Generous, so that a busy machine doesn't fail the test. The measured time is printed. */
 const WRITABLE_AGAIN_MS_MAX = 10_000;
@@ -37,7 +37,7 @@ async function allReady(): Promise<void> {
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
 }
 
-/** Writes numbered keys through one node, a few at a time, until told to stop. Keeps what was acknowledged. */
+/** Writes numbered keys through one node, a few at a time, until stopped. Records the acknowledged writes. */
 class Writer {
   readonly acknowledged = new Map<string, string>();
   unclear = 0;
@@ -69,7 +69,7 @@ class Writer {
           else this.unclear++;
         }
       } catch {
-        // The node was killed: what waited has an unknown outcome, and the next attempt uses new keys.
+        // The node was killed. Pending writes have an unknown outcome, so the next attempt uses new keys.
         client = null;
         this.unclear++;
         await new Promise((resolve) => setTimeout(resolve, 20));

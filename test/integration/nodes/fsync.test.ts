@@ -18,9 +18,9 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 /** `tracedBytes`: how much of each write strace prints. */
 const FEW_WRITES = { count: 20, tracedBytes: 4096 };
-/** Far more than all else that a node fsyncs meanwhile. */
+/** Far more writes than the node's unrelated fsyncs in the same period. */
 const MANY_WRITES = { count: 500, tracedBytes: 0 };
-/** Where a batch's number is in its header (docs/internals/formats.md). */
+/** The offset of a batch's number in its header (docs/internals/formats.md). */
 const BATCH_NUMBER_AT = 16;
 const HAS_STRACE = hasTool('strace');
 
@@ -32,11 +32,11 @@ afterEach(() => sandbox.close());
 
 interface Traced {
   readonly nodes: readonly ServerNode[];
-  /** Wall clock, in seconds, around each write: before it was sent, after it was acknowledged. */
+  /** The wall clock times, in seconds, just before each write was sent and just after it was acknowledged. */
   readonly windows: readonly (readonly [number, number])[];
 }
 
-/** Three traced nodes, one shard, and one write after the other. */
+/** Sends sequential writes to three traced nodes with one shard. */
 async function traceWrites(
   extra: readonly string[],
   { count, tracedBytes }: typeof FEW_WRITES,
@@ -94,7 +94,7 @@ function valueOf(write: number): string {
 interface Call {
   readonly name: string;
   readonly line: string;
-  /** When it returned: its start plus its duration. */
+  /** When the call returned: its start time plus its duration. */
   readonly time: number;
 }
 
@@ -127,7 +127,7 @@ it('a round is one synced write of the journal, and two nodes complete it before
     const [opening, ...writes] = calls.slice(calls.findIndex(({ line }) => line.includes('O_RDWR')));
     expect(opening?.line).toMatch(/openat\(.*O_DSYNC/);
     expect(new Set(writes.map(({ name }) => name))).toEqual(new Set(['pwrite64']));
-    // Each round has the next number. The first one is the drain at the start.
+    // Rounds are numbered consecutively. The first write is the drain at startup.
     const numbers = writes.map((call) => Number(writtenBytes(call).readBigUInt64BE(BATCH_NUMBER_AT)));
     expect(numbers).toEqual(writes.map((_, i) => i + 2));
     return writes;
@@ -139,11 +139,12 @@ it('a round is one synced write of the journal, and two nodes complete it before
   }
 });
 
-it('with log.sync false no write is fsynced, and the log names it unsafe', async (context) => {
+it('with log.sync false, no write is fsynced, and the log warns that this is unsafe', async (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
   const { nodes, windows } = await traceWrites(['--log-sync', 'false'], MANY_WRITES);
-  // Nodes still fsync what is no client's write (docs/decisions/0034-without-fsync.md). For an entry of the meta group all of them do
-  // so at once, and that may fall into any write. So fsyncs are counted: they must not come with the writes.
+  // Nodes still fsync data other than client writes (docs/decisions/0034-without-fsync.md). All nodes fsync a meta
+  // group entry at once, which may coincide with any write. So the test counts fsyncs, which must not grow with the
+  // number of writes.
   const [began, ended] = [windows[0]?.[0] ?? 0, windows.at(-1)?.[1] ?? Infinity];
   for (const times of nodes.map(syncTimes)) {
     expect(times.length).toBeGreaterThan(0);

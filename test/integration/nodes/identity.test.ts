@@ -17,7 +17,7 @@ import {
 
 const REFUSED = 78;
 const END_MS = 60_000;
-/** Replicas have to move before a node may go. */
+/** A node's replicas have to move before it can be removed. */
 const REMOVAL_MS = 180_000;
 
 let sandbox: Sandbox;
@@ -27,7 +27,7 @@ let third: ServerNode;
 beforeAll(async () => {
   sandbox = new Sandbox();
   nodes = await createNodes(sandbox, 3, ['--label', 'zone=a', '--weight', '0.5']);
-  // Ids go by address: the third in this order is node 3.
+  // Ids are assigned in address order, so the third node in this order is node 3.
   nodes.sort((a, b) => a.ports.grpc - b.ports.grpc);
   third = nodes[2] as ServerNode;
   await startCluster(sandbox, nodes, 2);
@@ -40,7 +40,7 @@ function copyAs(name: string): string {
   return folder;
 }
 
-/** On the node's own addresses, or on free ones beside it. */
+/** Runs a server until it exits. It uses the node's own addresses, unless `flags` gives other addresses. */
 async function endOf(folder: string, flags: readonly string[] = []): Promise<Finished> {
   const running = sandbox.start(['server', '--data', folder, ...flags]);
   await until(() => running.isEnded, `${folder} ends`, END_MS);

@@ -1,4 +1,4 @@
-/** Real servers with join tokens, which they therefore require even on loopback. */
+/** Tests real servers that have join tokens, and therefore require them even on loopback. */
 import { readFileSync, rmSync, statSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
 

@@ -69,7 +69,7 @@ describe('new nodes and changed addresses', () => {
       const status = await statusOf(sandbox, `127.0.0.1:${ports.grpc}`);
       return status?.ready === true;
     }, 'the mover is ready');
-    // The others have the new address once their map has it; then a leader may be there, too.
+    // The other nodes learn the new address from their map. After that, the node can also be a leader.
     await until(async () => {
       const status = await statusOf(sandbox, (nodes[0] as ServerNode).grpc);
       return status?.nodes?.some((node) => node.peer === `127.0.0.1:${ports.peer}`) === true;

@@ -1,4 +1,4 @@
-/** E48, E66: a data directory of another cluster is refused by name, and clusters that meet do not mix. */
+/** E48, E66: a data directory from another cluster is rejected with a specific error, and two clusters never merge. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import {
@@ -10,7 +10,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 
-/** Long enough for the other cluster to be asked. */
+/** Long enough to contact the other cluster. */
 const REFUSED_MS = 15_000;
 
 let sandbox: Sandbox;

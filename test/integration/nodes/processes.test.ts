@@ -38,7 +38,7 @@ function started(): number[] {
   return [...server.log().matchAll(/"processPid":(\d+)/g)].map(([, pid]) => Number(pid));
 }
 
-/** The SDK waits for shards that are between two leaders. */
+/** The SDK waits for shards that are changing leaders. */
 async function expectAllKeys(): Promise<void> {
   const cache = await connect({ endpoints: [server.grpc], deadline: '90s', breaker: false });
   onTestFinished(() => cache.close());

@@ -19,7 +19,7 @@ afterAll(() => sandbox.close());
 it('E171 a server whose data directory is removed exits with 74 and reports why', async () => {
   const { running, folder } = node;
   if (running === null) throw new Error('it does not run');
-  // Else the node may create a file meanwhile, and the folder can't be removed.
+  // Otherwise, the node may create a file in the meantime, and the directory can't be removed.
   running.process.kill('SIGSTOP');
   rmSync(folder, { recursive: true });
   running.process.kill('SIGCONT');

@@ -1,8 +1,8 @@
 /**
- * Goal: what tables give up comes back to the memory that they share. Method: pools of the test's own, filled and
- * emptied; and a table that shrinks, whose pages must be found after their frames were moved.
+ * Checks that memory that tables free returns to their shared pool. The tests fill and empty their own pools, and
+ * shrink a table whose pages must still be found after their frames move.
  *
- * It needs a process of its own: unit tests share their modules, and leave tables in the pool that this one counts.
+ * This file needs its own process, because unit tests share modules and leave tables in the pool that it measures.
  */
 import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
@@ -20,7 +20,7 @@ import { SegmentStore } from '../../../src/kv/table/segment-store.js';
 /** Free frames that the pool keeps: two slots' worth. */
 const FREE_FRAMES_MAX = 32;
 
-/** Frames with a mark in each. */
+/** Owns frames, and writes a marker into each. */
 class Owner implements FrameOwner {
   readonly frames = new Map<number, number>();
 
@@ -75,7 +75,7 @@ describe('frames of the index', () => {
     expect(slotsOf(pool)).toBe(100);
     let steps = 0;
     while (pool.reclaim()) steps++;
-    expect(steps).toBeLessThanOrEqual(400); // some are moved to what is emptied next
+    expect(steps).toBeLessThanOrEqual(400); // some frames move into memory that is emptied next
     expect(slotsOf(pool) * 16).toBeLessThanOrEqual(200 + FREE_FRAMES_MAX + 16);
     expect([...owner.frames.values()].sort((a, b) => a - b)).toEqual(
       Array.from({ length: 200 }, (_, n) => n * 8),

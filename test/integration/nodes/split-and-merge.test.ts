@@ -1,6 +1,7 @@
 /**
- * Three real nodes go from 1 shard to 16 and back, while the SDK, a plain Redis client and two Redis Cluster clients work. Each client
- * knows the exact reply to every request, so any error, lost write, repeated write or stale read fails the test.
+ * Three real nodes go from 1 shard to 16 and back, while the SDK, a standalone Redis client and two Redis Cluster
+ * clients run. Each client knows the exact reply to every request, so any error, lost write, repeated write or stale
+ * read fails the test.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -25,7 +26,7 @@ import type { AdminRequest, ClusterResponse } from '../../../src/ports/index.js'
 import { connect } from '../../../src/sdk.js';
 
 const SHARDS = 16;
-/** Each client has this many, so that it has some in nearly every shard. */
+/** The number of keys per client, enough to cover nearly every shard. */
 const KEYS = 24;
 
 let sandbox: Sandbox;
@@ -145,7 +146,8 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
 }
 
 it('a cluster goes from 1 shard to 16 and back under load, without an error or a lost write', async () => {
-  // With a memory limit, each of the 30 hand-overs would first wait a second for its budget. The chaos runs have one.
+  // With a memory limit, each of the 30 hand-overs would first wait a second for its budget. The chaos runs cover
+  // memory limits.
   const nodes = await createNodes(sandbox, 3, ['--memory-max', '0']);
   await startCluster(sandbox, nodes, 1);
   const admin = new RunningCluster(
@@ -216,7 +218,7 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
   isOver = true;
   await finished;
 
-  // One more round finds every key as the last one left it.
+  // One more round checks that every key is as the previous round left it.
   await Promise.all(clients.map((play, i) => play((rounds[i] ?? 0) + 1)));
   const checker = sleeper.duplicate();
   closers.push(() => checker.disconnect());

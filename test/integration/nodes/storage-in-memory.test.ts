@@ -31,7 +31,7 @@ it('two of three servers restart: the third drops its data, and a client and its
 
   for (const node of others) await node.kill();
   for (const node of others) {
-    node.running = null; // with all its flags, since it has stored none
+    node.running = null; // restart with all flags, since the node stored none
     node.start();
   }
   await until(() => survivor.log().includes('the cluster is lost'), 'the third server notices');

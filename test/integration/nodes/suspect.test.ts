@@ -40,7 +40,7 @@ async function rowsOf(node: ServerNode): Promise<Row[]> {
 
 /** Kills the node, and flips a bit in a journal batch that isn't drained yet, and isn't the last one. */
 async function damageJournal(node: ServerNode, client: RespClient): Promise<void> {
-  // A value that is larger than a segment is drained at once, which puts off the next drain.
+  // A value that is larger than a segment is drained immediately, which postpones the next drain.
   expect(await client.call('SET', 'large', 'v'.repeat(768 * 1024))).toBe('OK');
   await until(async () => (await figureOf(node, 'quorate_log_journal_bypasses_total')) > 0, 'a drain');
   const file = path.join(node.folder, 'log', 'journal');
@@ -80,7 +80,7 @@ it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing i
   );
   expect(damaged.log()).toContain('suspect');
 
-  // The fresh ones are voters: with another node gone the two that are left serve everything.
+  // The new replicas are voters, so after another node fails, the remaining two still serve everything.
   await until(
     async () => {
       const shards = (await statusOf(sandbox, first.grpc))?.shards ?? [];

@@ -26,7 +26,7 @@ interface Rule {
   readonly annotations: Readonly<Record<string, string>>;
 }
 
-/** A series of node `n1`, and its values in promtool's notation: a sample every 15 s. */
+/** Series of node `n1` and their values in promtool's notation, with one sample every 15 s. */
 type Series = Readonly<Record<string, string>>;
 
 interface Case {
@@ -46,7 +46,7 @@ const disk = (free: number): Series => ({
   quorate_disk_free_bytes: flat(free),
   quorate_disk_reserve_bytes: flat(100),
 });
-/** Of a thousand log writes in each step so many take 50 ms, the others 200. */
+/** Each step has a thousand log writes. `quick` of them take 50 ms, and the rest take 200 ms. */
 const writes = (quick: number): Series => ({
   'quorate_log_fsync_seconds_bucket{le="0.1"}': `0+${quick}x400`,
   'quorate_log_fsync_seconds_bucket{le="0.25"}': '0+1000x400',
@@ -58,20 +58,20 @@ const memory = (bytes: number): Series => ({
   quorate_cache_overhead_bytes: flat(100),
   quorate_cache_memory_limit_bytes: flat(1000),
 });
-/** Each step has a thousand commands, and so many of them take less than 250 ms. */
+/** Each step has a thousand commands, and `quick` of them take less than 250 ms. */
 const answers = (quick: number): Series => ({
   'quorate_request_duration_seconds_bucket{le="0.25"}': `0+${quick}x400`,
   'quorate_request_duration_seconds_bucket{le="0.5"}': '0+1000x400',
   'quorate_request_duration_seconds_bucket{le="+Inf"}': '0+1000x400',
   quorate_requests_total: '0+1000x400',
 });
-/** Each step has a thousand commands, and so many of them fail. Half of all are mistakes of clients. */
+/** Each step has a thousand commands, and `failed` of them fail. Half of all commands are client errors. */
 const failures = (failed: number): Series => ({
   'quorate_requests_total{outcome="ok"}': `0+${500 - failed}x400`,
   'quorate_requests_total{outcome="error"}': '0+500x400',
   'quorate_requests_total{outcome="failed"}': `0+${failed}x400`,
 });
-/** Each step has a thousand reads. 900 of them hit for 25 minutes, and then so many. */
+/** Each step has a thousand reads. 900 of them are hits for the first 25 minutes, and `hits` after that. */
 const hitsFallTo = (hits: number): Series => ({
   quorate_cache_get_total: '0+1000x400',
   quorate_cache_get_hits_total: `0+900x99 90000+${hits}x300`,
@@ -143,7 +143,7 @@ const CASES: Readonly<Record<string, Case>> = {
     ill: { quorate_snapshots_failed_total: '0x130 1x3 2x400' },
     well: { quorate_snapshots_failed_total: '0x130 1x400' },
   },
-  // The time of these tests begins at 0.
+  // In these tests, time starts at 0.
   QuorateBackupTooOld: {
     ill: {
       quorate_backup_last_success_timestamp_seconds: flat(-101),
@@ -186,12 +186,12 @@ function seconds(text: string): number {
   return Number.parseInt(text, 10) * (text.endsWith('m') ? 60 : 1);
 }
 
-/** `name{a="b"}` with the node among its labels. */
+/** Adds the node to the labels of `name{a="b"}`. */
 function onNode(series: string): string {
   return series.includes('{') ? series.replace('{', '{node="n1",') : `${series}{node="n1"}`;
 }
 
-/** In one file for promtool: the alert is there, or is not, at these seconds. */
+/** Builds a promtool test that checks whether the alert is firing at the given times, in seconds. */
 function playAlert(
   rule: Rule,
   series: Series,
@@ -218,7 +218,7 @@ function playAlert(
   };
 }
 
-/** Once when it should have fired, and once just below that. */
+/** Tests a rule with values that must trigger the alert, and with values just below the threshold. */
 function playBoth(rule: Rule): object[] {
   const { ill, well, labels } = CASES[rule.alert] as Case;
   const holdsS = seconds(rule.for);
@@ -235,7 +235,7 @@ function playBoth(rule: Rule): object[] {
 }
 
 describe('alert rules', () => {
-  it('have a case each', () => {
+  it('each have a test case', () => {
     expect(rules.map(({ alert }) => alert).sort()).toEqual(Object.keys(CASES).sort());
   });
 
@@ -258,7 +258,7 @@ describe('alert rules', () => {
   it('fire when they should, and only then', ({ skip }) => {
     if (!hasTool('promtool')) skip('promtool is missing (Debian: prometheus)');
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-alerts-'));
-    // Each rule is played alone, or promtool would evaluate all of them at every step of every case.
+    // Each rule is tested separately. Otherwise, promtool would evaluate all rules at every step of every case.
     const files = rules.map((rule) => {
       const [ruleFile, file] = [
         path.join(folder, `${rule.alert}.yml`),

@@ -85,7 +85,7 @@ describe('quorate config', () => {
     ['memory.maxItems', '0', 'expected a number of at least 1'],
     ['replicas', '10', 'expected a number from 1 to 9'],
     ['memory.min', '1mb', 'there is no cluster setting "memory.min": did you mean memory.max?'],
-  ])('refuses %s = %s, says what is accepted, and changes nothing', async (name, value, words) => {
+  ])('rejects %s = %s, shows the accepted values, and changes nothing', async (name, value, words) => {
     const before = (await config(0, 'list', '--json')).out;
     const { code, out, err } = await config(1, 'set', name, value);
     expect([code, out]).toEqual([USAGE, '']);
@@ -93,7 +93,7 @@ describe('quorate config', () => {
     expect((await config(0, 'list', '--json')).out).toBe(before);
   });
 
-  it('refuses more replicas than there are nodes, naming both numbers', async () => {
+  it('rejects more replicas than there are nodes, and shows both numbers', async () => {
     const { code, err } = await config(1, 'set', 'replicas', '5');
     expect(code).toBe(REFUSED);
     expect(err).toContain('5 replicas of each shard need 5 nodes, but only 3 are up');
@@ -104,7 +104,7 @@ describe('quorate config', () => {
     expect((await config(1, 'reset', 'replicas', '--yes')).code).toBe(0);
   });
 
-  it('is changed by CONFIG SET of Redis clients, too', async () => {
+  it('is also changed by CONFIG SET from Redis clients', async () => {
     const [client] = clients as [RespClient];
     const before = await rowOf(2, 'eviction.policy');
     expect(await client.call('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lfu')).toBe('OK');

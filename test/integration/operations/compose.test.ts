@@ -1,7 +1,7 @@
 /**
- * The cluster of `docker-compose.yml` as plain processes: the image's variables, entry point, command and health check,
- * each service's environment and command, with addresses that mean this machine. What a container engine adds to
- * that (images, networks) is not tried here; that a read-only file system does is seen from what a node opens.
+ * Runs the cluster from `docker-compose.yml` as ordinary processes on local addresses. It uses the image's variables,
+ * entry point, command and health check, and each service's environment and command. Images and networks aren't tested.
+ * Support for a read-only file system is checked by tracing the files that a node opens.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { spawnSync } from 'node:child_process';
@@ -34,7 +34,7 @@ const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), { merge: 
 };
 const dockerfile = readFileSync('Dockerfile', 'utf8').replaceAll('\\\n', ' ');
 
-/** The list behind the last instruction of a name. */
+/** Returns the argument list of the last Dockerfile instruction with this name. */
 function instruction(name: string): string[] {
   const text = dockerfile.split('\n').findLast((line) => line.startsWith(name));
   return JSON.parse(text?.slice(text.indexOf('[')) ?? 'null') as string[];
@@ -55,7 +55,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-/** `n2:7600`, and the file in the volume `token`, as this machine knows them. */
+/** Translates addresses such as `n2:7600`, and the file in the `token` volume, to their local equivalents. */
 function here(text: string): string {
   return text
     .replace(/^\/\w+\/join-token$/, sandbox.path('join-token'))
@@ -73,7 +73,7 @@ function start(
   return sandbox.start(command.map(here), { wrap: [...tracer, 'env', ...assignments] });
 }
 
-it('publishes, scrapes and asks the ports on which a node listens there', () => {
+it('publishes, scrapes and probes the ports that a node listens on in its container', () => {
   expect(instruction('ENTRYPOINT')).toEqual(['node', 'dist/bin/quorate.js']);
   // So that `docker compose exec n1 quorate …` runs the same program.
   expect(dockerfile).toContain('ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate');
@@ -97,7 +97,7 @@ it('publishes, scrapes and asks the ports on which a node listens there', () => 
     for (const name of file.split(' ')) expect(existsSync(name), name).toBe(true);
 });
 
-it('is understood by docker-compose, which needs no engine for that', (context) => {
+it('is accepted by docker-compose, which needs no container engine to check it', (context) => {
   if (!hasTool('docker-compose'))
     context.skip('docker-compose is not installed (apt-get install docker-compose)');
   const { status, stdout, stderr } = spawnSync('docker-compose', ['config'], { encoding: 'utf8' });

@@ -96,13 +96,13 @@ it.each([
   ['log level rafd=debug', 'the components are all, node'],
   ['log level debug --for 25h', 'at most 24 hours'],
   ['debug profile 9', 'the cluster has no node 9'],
-])('%s says what is wrong', async (words, problem) => {
+])('%s reports what is wrong', async (words, problem) => {
   const { code, err } = await quorate(words);
   expect(err).toContain(problem);
   expect(code).not.toBe(0);
 });
 
-it("Q4 a client's commands are traced at another node than the one that is asked", async () => {
+it("Q4 a client's commands are traced on a node other than the one that received the trace request", async () => {
   const client = await clientOf(nodes[1] as ServerNode);
   const address = /addr=(\S+)/.exec(String(await client.call('CLIENT', 'INFO')))?.[1] ?? '';
   const other = await clientOf(nodes[1] as ServerNode);
@@ -119,7 +119,7 @@ it("Q4 a client's commands are traced at another node than the one that is asked
   expect(commands).toMatchObject(Array(2).fill({ address, command: 'get', key: 'traced' }) as object[]);
 });
 
-it('profiles are files that V8 has written, and none is overwritten', async () => {
+it('profiles are files written by V8, and none is overwritten', async () => {
   const read = (file: string): object => JSON.parse(readFileSync(sandbox.path(file), 'utf8')) as object;
   await Promise.all([
     quorate('debug profile 2 --cpu 200ms --out cpu'),

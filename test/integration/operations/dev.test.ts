@@ -1,4 +1,4 @@
-/** `quorate dev`: the ready line and dev.json, what it refuses, and that nothing outlives it. */
+/** Tests `quorate dev`: the ready line, dev.json, its startup errors, and that no process outlives it. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -28,7 +28,7 @@ beforeEach(async () => {
 });
 afterEach(() => sandbox.close());
 
-/** Bases with room for three nodes each. */
+/** Returns flags for base ports, each with free ports for three nodes. */
 async function baseFlags(): Promise<string[]> {
   const ports = await freePorts(15);
   const names = ['--base-grpc', '--base-peer', '--base-resp', '--base-moved', '--base-http'];
@@ -113,7 +113,7 @@ describe('quorate dev', () => {
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');
   });
 
-  it('names a port in use before it starts anything', async () => {
+  it('reports a port that is in use before it starts anything', async () => {
     const server = net.createServer();
     const port = Number(bases[5]) + 1; // RESP of node 2
     await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
@@ -124,7 +124,7 @@ describe('quorate dev', () => {
     expect(existsSync(sandbox.path('dev'))).toBe(false);
   });
 
-  it('refuses other counts than the stored ones, and wipes only what is its own', async () => {
+  it('rejects counts that differ from the stored ones, and wipes only its own data', async () => {
     const dev = sandbox.start(['dev', '--data', 'dev', '--nodes', '1', '--shards', '2', ...bases]);
     await dev.untilPrinted('quorate: ready, 1 node, 2 shards\n');
     devJson();
@@ -143,7 +143,7 @@ describe('quorate dev', () => {
 });
 
 describe('a server', () => {
-  it('E67 refuses a port in use and a directory in use by name', async () => {
+  it('E67 refuses to start if a port or directory is in use, and reports which one', async () => {
     const [one, two] = await nodePorts(2);
     const grpc = `127.0.0.1:${one?.grpc}`;
     const flags = [
@@ -173,7 +173,7 @@ describe('a server', () => {
     expect((await server.kill('SIGTERM')).code).toBe(0);
   });
 
-  it('refuses a data directory of a newer format by name', async () => {
+  it('rejects a data directory in a newer format with a specific error', async () => {
     const [ports] = await nodePorts(1);
     const flags = [
       '--grpc',
@@ -198,7 +198,7 @@ describe('a server', () => {
     expect(newer.out).toMatch(/999/);
   });
 
-  it('listens beyond this machine only when told to, and then needs an advertised host', async () => {
+  it('listens on external addresses only if configured to, and then needs an advertised host', async () => {
     expect(await sandbox.run('server', '--data', 'a', '--grpc', '0.0.0.0:7600')).toMatchObject({
       code: 2,
       err: expect.stringContaining('--insecure'),

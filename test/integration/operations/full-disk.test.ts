@@ -1,6 +1,6 @@
 /**
- * Tests docs/operations/troubleshooting.md#disk-full with a real disk: one node of three has a small disk of its own, which
- * somebody else's file fills. The disk is a tmpfs in a namespace of mounts, which Linux gives to any user.
+ * Tests docs/operations/troubleshooting.md#disk-full with a real disk. One of three nodes has its own small disk, which
+ * an unrelated file fills. The disk is a tmpfs in a mount namespace, which any Linux user can create.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 const RUN_MS_MAX = 240_000;
 const DISK_MIB = 48;
 const VALUE = 'v'.repeat(64 * 1024);
-/** No reserve, so that the node doesn't refuse before the disk does, and a small ballast. */
+/** Use a small ballast and no reserve, so that the node doesn't reject writes before the disk is actually full. */
 const SETTINGS = ['--disk-reserve-bytes', '0', '--disk-reserve-ratio', '0', '--disk-ballast-bytes', '1MiB'];
 
 const UNSHARE = ['unshare', '--user', '--map-root-user', '--mount'];

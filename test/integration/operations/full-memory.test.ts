@@ -1,4 +1,6 @@
-/** Memory that is full, with the settings that a new cluster has: what was acknowledged stays, and new rows are refused. */
+/**
+ * Fills the memory of a cluster with default settings. Acknowledged writes must remain, and new rows must be rejected.
+ */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { figureOf, startSingle } from '../../support/processes/live-node.js';
 import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';

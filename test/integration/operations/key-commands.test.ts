@@ -43,7 +43,7 @@ const run = (line: string, tty: Partial<Tty> = {}) => runCommand(wordsOf(line), 
 const out = async (line: string, tty?: Partial<Tty>): Promise<string> => (await run(line, tty)).out;
 const json = async (line: string): Promise<unknown> => JSON.parse(await out(`${line} --json`));
 const explained = (key: string) => json(`explain ${key}`) as Promise<Explanation>;
-/** Runs the program as `"$@"` of a line of bash. */
+/** Runs a line of bash in which `"$@"` is the program. */
 const inShell = (script: string, line: string) =>
   sandbox.start(wordsOf(line), { wrap: ['bash', '-o', 'pipefail', '-c', script, 'bash'] }).ended;
 
@@ -134,7 +134,7 @@ describe('get, set and del', () => {
     expect(await out('explain packed:1')).toMatch(/^codec +msgpack, compressed$/m);
   });
 
-  it('del --prefix shows what it would delete, and needs a yes', async () => {
+  it('del --prefix shows what it would delete, and requires confirmation', async () => {
     await cache.setMany(['old:1', 'old:2', 'older'].map((key) => [key, 'x']));
     expect((await run('del --prefix old:')).code).toBe(3);
     const declined = await run('del --prefix old:', { ask: () => Promise.resolve('n') });
@@ -229,7 +229,7 @@ describe('explain', () => {
     );
   });
 
-  it('names the client that deleted a key, at whichever node', async () => {
+  it('names the client that deleted a key, on any node', async () => {
     const redis = new Redis(cluster.nodes[2]?.redisUrl ?? '');
     await redis.set('gone', 'x');
     await redis.unlink('gone');
@@ -241,7 +241,7 @@ describe('explain', () => {
     });
   });
 
-  it('says that a key has expired, or was evicted', async () => {
+  it('reports that a key expired or was evicted', async () => {
     await cache.set('brief', 'x', { ttl: 1 });
     await until(async () => !(await cache.has('brief')), 'the key has expired');
     expect(await out('explain brief')).toMatch(/^state +absent: expired/m);
@@ -273,12 +273,12 @@ describe('explain', () => {
     expect(await run('get rows:1')).toMatchObject({ code: 1, out: '' });
   });
 
-  it("knows a loader's lease", async () => {
+  it("shows a loader's lease", async () => {
     const seen = await cache.getOrLoad('loaded', () => out('explain loaded'), { loadTimeout: '5m' });
     expect(seen).toMatch(/^state +a loader's lease/m);
   });
 
-  it('says "never seen" only while the shard has all its changes', async () => {
+  it('reports "never seen" only while the shard still has all its changes', async () => {
     await cache.set('{busy}early', 'x');
     await cache.delete('{busy}early');
     expect((await explained('{busy}never')).gone?.cause).toBe('never_seen');

@@ -12,7 +12,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
-/** Many commands, one after the other. */
+/** The test runs many commands in sequence. */
 const RUN_MS_MAX = 240_000;
 const KEYS = 50;
 
@@ -60,7 +60,7 @@ it(
     const after = await RespClient.connect(last.resp);
     for (let i = 0; i < KEYS; i++) expect(await after.call('GET', `key:${i}`)).toBe(`value ${i}`);
 
-    // New nodes take the place of the lost ones: then one more may fail.
+    // New nodes replace the lost nodes, so that the cluster can survive another failure.
     for (const node of nodes) node.start();
     await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'new nodes are ready');
     for (const id of [1, 2, 3].filter((other) => other !== nodeId)) {

@@ -1,6 +1,6 @@
 /**
- * `quorate import` and `export` against real Redis servers, and the recipe of docs/guides/migration.md. One cluster in this process serves
- * all tests. The program itself runs where it is killed, and for the recipe.
+ * Tests `quorate import` and `export` against real Redis servers, and the steps in docs/guides/migration.md. All tests
+ * share one in-process cluster. The built program runs only in tests that kill it, and for the documented steps.
  */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -69,7 +69,7 @@ const wordsOf = (line: string): string[] => [
 ];
 const { monoMs, sleep } = ttyOfProcess();
 
-/** The command in this process. */
+/** Runs the command in this process. */
 function start(line: string): { notes: string[]; ended: Promise<RanCommand> } {
   const notes: string[] = [];
   const deps = { connect, printError: (note: string) => void notes.push(note) };
@@ -111,7 +111,7 @@ async function proxyTo(port: number, rewrite: (replies: string) => string): Prom
   return `redis://127.0.0.1:${own}`;
 }
 
-/** The keys of a server, as `keysOfCluster` gives them. */
+/** Returns a server's keys in the same format as `keysOfCluster`. */
 async function keysOfRedis(redis: Redis, databases = [0, 1, 2]): Promise<Record<string, string>> {
   const keys: Record<string, string> = {};
   for (const database of [...databases].reverse()) {
@@ -137,7 +137,7 @@ async function untilEqual(expected: Record<string, string>): Promise<void> {
 const fill = (redis: Redis, count: number, prefix = 'k'): Promise<unknown> =>
   redis.mset(Array.from({ length: count }, (_, i) => [`${prefix}${i}`, `v${i}`]).flat());
 
-/** Each way in which a key can change, on the keys of `fill`. */
+/** Changes the keys from `fill` in every possible way. */
 async function changeEverything(redis: Redis): Promise<void> {
   const lines = `INCR n|APPEND k0 x|SETRANGE k1 3 y|SETBIT k2 1 1|BITOP OR bits k3 k4|RENAME k5 renamed|COPY k6 copied DB 1|MOVE k7 2
     |DEL k8 k9|UNLINK k10|GETDEL k11|EXPIRE k12 100000|SET k13 v PX 1|GETEX k14 EX 100000|PERSIST k14|MSET k15 a k16 b
@@ -222,7 +222,7 @@ describe('files', () => {
     expect([await keysOfCluster(bulk), await quorate.set('a', '1')]).toEqual([{}, 'OK']);
   });
 
-  it('I5 after kill -9 the cluster says that it is not complete, and the same command finishes it', async () => {
+  it('I5 after kill -9 the cluster reports an incomplete import, and the same command finishes it', async () => {
     const killed = sandbox.start(wordsOf('import -'));
     killed.process.stdin?.write('{"key":"first","value":"1"}\n');
     await until(async () => (await quorate.exists('first')) === 1, 'a key is imported');
@@ -273,7 +273,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     const type = (line: string): Running => sandbox.start(wordsOf(line.replace(/^quorate /, '')), { wrap });
     expect(await type(dryRun).ended).toMatchObject({ code: 0, out: has('has 3000 keys') });
 
-    // An application that counts until Redis holds its writes back.
+    // An application that increments a counter until Redis pauses its writes.
     const application = redis.duplicate();
     clients.push(application);
     let counted = 0;
@@ -320,7 +320,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       await untilEqual(await keysOfRedis(redis));
       await redis.multi().swapdb(0, 1).flushdb().exec();
       await untilEqual(await keysOfRedis(redis));
-      // More is missed than the backlog holds.
+      // The import misses more writes than the backlog holds.
       const kill = ['KILL', 'TYPE', method === 'scan' ? 'pubsub' : 'replica'];
       await redis
         .multi()
@@ -378,7 +378,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
   });
 
   it.each(['psync', 'scan'])(
-    'with a clock that is behind and no INFO keyspace is imported by %s, with its times to live',
+    'with a clock that is behind and no INFO keyspace is imported by %s, with its TTLs',
     async (method) => {
       const { port, redis } = await startRedis();
       await redis
@@ -424,7 +424,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect(await run(`import ${node.url}`)).toMatchObject({ code: 5, err: has('only 8001 of 16384 slots') });
   });
 
-  it('gives its collections to an import, an export keeps them, and it takes them back from DUMP', async () => {
+  it('has its collections imported and exported, and can restore them from DUMP', async () => {
     const { url, redis } = await startRedis('--sanitize-dump-payload', 'yes');
     for (const [name = '', ...words] of SAMPLE_COMMANDS) await redis.call(name, ...words);
     const numbers = Array.from({ length: 10_000 }, (_, i) => i);
@@ -458,7 +458,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect(await redis.xrevrange('long', '+', '-')).toEqual(await quorate.xrevrange('long', '+', '-'));
   });
 
-  it('is refused without notifications, and the cluster is left writable', async () => {
+  it('is rejected without notifications, and the cluster is left writable', async () => {
     const { url } = await startRedis();
     expect(await run(`import ${url} --follow --method scan`)).toMatchObject({
       code: 2,

@@ -41,7 +41,7 @@ async function diagnose(endpoint: string): Promise<Diagnosis> {
   return diagnosis;
 }
 
-/** Runs a command as the doctor gave it. */
+/** Runs a command exactly as `doctor` suggested it. */
 async function follow(command: string): Promise<void> {
   const [, ...words] = command.split(' ');
   const { code, err } = await sandbox.run(...words, '--yes');
@@ -98,7 +98,7 @@ it(
       sandbox.run(...words, '--endpoint', first.grpc, '--yes');
     expect((await ask('shard', 'verify', 'all')).code).toBe(0);
     const id = String((await statusOf(sandbox, bad.grpc))?.nodeId);
-    // As many nodes as replicas: another one has to come first, and the refusal says so.
+    // There are only as many nodes as replicas, so another node must be added first. The error explains this.
     const refused = await ask('node', 'drain', id);
     expect([refused.code, refused.err]).toEqual([3, expect.stringContaining('start another node first')]);
     fifth.start();

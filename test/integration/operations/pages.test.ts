@@ -1,4 +1,4 @@
-/** The HTTP pages of a live node: healthy, ready or what is missing, and figures that agree with a known workload. */
+/** Tests a live node's HTTP pages: health, readiness (or what is missing), and metrics that match a known workload. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
@@ -15,7 +15,9 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 const SETS = 30;
 const HITS = 20;
 const MISSES = 7;
-/** Read first: on a busy machine this blocks for so long that the node closes an idle HTTP connection unnoticed. */
+/**
+ * Load this first. On a busy machine it blocks for so long that the node would close an idle HTTP connection unnoticed.
+ */
 const KINDS = new Map(metricsCatalog().map(({ name, kind }) => [name, kind]));
 
 let sandbox: Sandbox;
@@ -87,7 +89,7 @@ it('counts a known workload exactly', async () => {
   for (const [, name = '', kind] of shown) expect(KINDS.get(name), name).toBe(kind);
 });
 
-it('counts what comes by gRPC under the same names', async () => {
+it('counts gRPC requests under the same names', async () => {
   const before = (await page('/metrics')).body;
   const cache = await connect({ endpoints: [node.grpc] });
   for (let n = 0; n < SETS; n++) await cache.set(`g${n}`, 'four');

@@ -20,7 +20,7 @@ import {
 
 const RUN_MS_MAX = 240_000;
 
-/** On a connection of its own: one that is used again may be closed by the node just then. */
+/** Uses a new connection, because the node may close a reused connection at just that moment. */
 function readPage(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     get({ host: '127.0.0.1', port, path, agent: false }, (response) => {
@@ -55,7 +55,7 @@ it(
     expect(await canStop()).toMatchObject({ node: 1, canStop: false });
 
     await until(async () => !(await saysReady(last)), 'the node that is left is not ready');
-    // One shard after the other has been without a leader for long enough.
+    // The shards are reported one by one, as each has been leaderless for long enough.
     await until(async () => unservedIn(await page('/readyz')) === 5, 'it names all shards');
     expect(await client.health('')).toBe('NOT_SERVING');
     const { ready, missing, unserved } = JSON.parse(await page('/readyz')) as Record<string, unknown>;

@@ -1,4 +1,4 @@
-/** README.md from top to bottom, the way a reader follows it, and then the recipes of docs/guides/sdk.md. */
+/** Follows README.md from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md. */
 import { spawn, spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -16,15 +16,18 @@ const BASES = {
   '--base-moved': 7479,
   '--base-http': 7700,
 };
-/** These stand in for the reader's `npm install --no-save`. Those of `test/libraries` need not be installed. */
+/**
+ * These packages stand in for the reader's `npm install --no-save`. The packages in `test/libraries` may not be
+ * installed.
+ */
 const PACKAGES = 'test/libraries/node_modules';
 const RECIPE_PACKAGES = ['bullmq', 'ioredis'];
 const BLOCK_END = 'end of block';
 
 const sandbox = new Sandbox();
-/** Ports of README.md, and those that stand for them here. */
+/** Maps the ports in README.md to the ports that this test uses. */
 const ports = new Map<string, string>();
-/** Each leads a process group, as a job in a terminal does. */
+/** Each job leads its own process group, as it would in a terminal. */
 const jobs: Running[] = [];
 let flags: string[];
 
@@ -73,7 +76,7 @@ function printedBy(code: string): string {
   return [...code.matchAll(/(?:\/\/|#) prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join('');
 }
 
-/** What a block needs and this machine lacks; undefined if nothing. */
+/** Returns what a block needs that this machine lacks, or undefined if nothing is missing. */
 function missingFor(code: string): string | undefined {
   if (/^redis-cli/m.test(code) && spawnSync('redis-cli', ['--version']).status !== 0) return 'redis-cli';
   return [...code.matchAll(/^import .* from '([\w-]+)';$/gm)]
@@ -91,7 +94,7 @@ async function runRecipe(program: string): Promise<void> {
 async function type(shell: Running, commands: string): Promise<void> {
   shell.out = '';
   shell.process.stdin?.write(`${withOwnPorts(commands)}echo ${BLOCK_END}\n`);
-  // If a command fails, the shell ends, but the jobs that it has started keep its output open.
+  // If a command fails, the shell exits, but the jobs that it started keep its output open.
   const isOver = (): boolean => shell.out.includes(`${BLOCK_END}\n`) || shell.process.exitCode !== null;
   await until(isOver, `the end of ${commands}`);
   expect(shell.process.exitCode, `${commands}${shell.out}${shell.err}`).toBeNull();
@@ -110,7 +113,7 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   const [first, second, ...blocks] = [
     ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
   ];
-  // The second one is what runs this test.
+  // The second block is skipped, because it is the command that runs this test.
   expect([first?.[2], second?.[2]]).toEqual(['npm start\n', 'npm test\n']);
   expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(6);
   const cluster = await npmStart();

@@ -19,7 +19,7 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 const SHARDS = 8;
 const START_MS_MAX = 120_000;
 const RUN_MS_MAX = 180_000;
-/** Counts that a client makes before a node is stopped. */
+/** The number of increments that each client makes before a node is stopped. */
 const COUNTS_BEFORE = 50;
 
 let sandbox: Sandbox;
@@ -38,7 +38,7 @@ afterAll(async () => {
   await sandbox.close();
 });
 
-/** The longest pause of all since it was asked last. */
+/** Returns the longest pause of any counter since the last call. */
 function takeWorst(counters: readonly Counter[]): number {
   const worstMs = Math.max(...counters.map((counter) => counter.worstMs));
   for (const counter of counters) counter.worstMs = 0;
@@ -97,7 +97,7 @@ it(
     }
     await Promise.all(counters.map((counter) => counter.stop()));
     expect(counters.map(({ wrong }) => wrong)).toEqual(counters.map(() => null));
-    // Each client of RESP was sent away at least once, by the node that it was connected to.
+    // Each RESP client was disconnected at least once by its node.
     for (const { closes } of resp) expect(closes()).toBeGreaterThan(0);
   },
   RUN_MS_MAX,

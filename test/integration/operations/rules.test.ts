@@ -1,4 +1,6 @@
-/** A key prefix rule on three processes. It rejects Redis clients and the SDK alike, and only for that prefix. */
+/**
+ * Tests a key prefix rule on three processes. It applies to both Redis clients and the SDK, and only to that prefix.
+ */
 import { expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '../../../src/sdk.js';
@@ -11,7 +13,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 
-it('a full prefix refuses writes of every client until keys are deleted', async () => {
+it('a full prefix rejects writes from every client until keys are deleted', async () => {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
   const nodes = await createNodes(sandbox, 3);

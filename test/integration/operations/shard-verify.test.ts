@@ -72,7 +72,7 @@ describe('shard verify', () => {
     }
   });
 
-  it('shard checkpoint: every replica of every shard writes one; of a shard that is not there nothing is written', async () => {
+  it('shard checkpoint: every replica of every shard writes a checkpoint, and nothing is written for an unknown shard', async () => {
     const words = ['shard', 'checkpoint', '--endpoint', (nodes[2] as ServerNode).grpc, '--json'];
     const { code, out, err } = await sandbox.run(...words, 'all');
     expect([code, err]).toEqual([0, '']);

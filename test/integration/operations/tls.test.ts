@@ -39,14 +39,14 @@ async function run(...words: readonly string[]): Promise<string> {
   return out;
 }
 
-/** Makes a CA, a certificate of 127.0.0.1 and one of a client in a folder. */
+/** Creates a CA, a server certificate for 127.0.0.1 and a client certificate in a directory. */
 async function makeCertificates(folder: string): Promise<void> {
   await run('cert', 'ca', '--dir', folder);
   await run('cert', 'node', '127.0.0.1', '--dir', folder);
   await run('cert', 'client', 'alice', '--dir', folder);
 }
 
-/** The settings, with files in the folder of the sandbox. */
+/** The TLS flags for the files in this directory of the sandbox. */
 function tlsFlags(folder: string): string[] {
   const [cert, key, ca] = ['127.0.0.1.crt', '127.0.0.1.key', 'ca.crt'].map((name) =>
     sandbox.path(folder, name),
@@ -61,7 +61,7 @@ async function client(nodes: readonly ServerNode[], ca?: string): Promise<CacheC
   return connected;
 }
 
-/** A call that fails names the reason only if a handshake has ended before its deadline. No call may succeed. */
+/** A failed call includes the reason only if a handshake finished before its deadline. No call may succeed. */
 async function untilRefused(options: ConnectOptions, reason: RegExp): Promise<void> {
   await until(async () => {
     const outcome = await connect({ ...options, deadline: '500ms' }).catch(String);
@@ -75,7 +75,7 @@ function countWith(cache: CacheClient, name: string): Counter {
   return new Counter(() => cache.increment(name));
 }
 
-/** Each counter makes some more counts. */
+/** Waits until each counter has made a few more increments. */
 async function untilCounted(counters: readonly Counter[]): Promise<void> {
   const before = counters.map(({ count }) => count);
   await until(
@@ -195,7 +195,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   await untilRefused({ endpoints }, /TLS/);
 
   const loaded = (node: ServerNode): number => node.log().split('loaded new certificates').length;
-  // A node may find the changed files by itself, before the signal.
+  // A node may detect the changed files on its own, before the signal arrives.
   const load = async (change: () => void): Promise<void> => {
     const before = nodes.map(loaded);
     change();

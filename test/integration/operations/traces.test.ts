@@ -38,12 +38,12 @@ afterAll(async () => {
   await receiver.close();
 });
 
-/** The client's span has this digit sixteen times as its id. */
+/** The client's span id is this digit repeated sixteen times. */
 const contextOf = (digit: string, flags = '01'): string =>
   `00-${digit.repeat(32)}-${digit.repeat(16)}-${flags}`;
 
 async function treeBelow(spanId: string): Promise<string> {
-  // The span of the request is the last one to end.
+  // The request's span is the last to end.
   await until(() => receiver.treeBelow(spanId) !== '', `the spans below ${spanId} arrive`);
   return receiver.treeBelow(spanId);
 }

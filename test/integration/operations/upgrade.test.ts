@@ -1,6 +1,6 @@
 /**
- * Two builds side by side: three real processes go from this build to a newer one, node by node, under writes; then the
- * upgrade is finished. The newer build is a program of its own that knows one more cluster version (newer-build.ts).
+ * Upgrades three real processes from this build to a newer build, node by node and under writes, and then finishes the
+ * upgrade. The newer build is a separate program that supports one more cluster version (newer-build.ts).
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -73,7 +73,7 @@ async function restartWith(node: ServerNode, program: string): Promise<void> {
   await until(() => isReady(node), `node ${node.number} is ready`, READY_MS_MAX);
 }
 
-/** Starts an older build where it must be refused; what it printed. */
+/** Starts an older build that must refuse to start, and returns its output. */
 async function refusedStart(words: readonly string[]): Promise<string> {
   const { code, out, err } = await sandbox.start(['server', ...words]).ended;
   expect(code).toBe(78);
@@ -101,7 +101,7 @@ it(
       new RegExp(`^version ${CURRENT} is active\n[^]*no upgrade is in progress`),
     );
 
-    // One node of the newer build is not enough; and it can go back.
+    // One upgraded node isn't enough to finish the upgrade, and that node can still roll back.
     await restartWith(first, newer);
     await goOn();
     const early = await upgrade('finish', '--yes');
@@ -139,7 +139,8 @@ it(
     }
     expect(await sandbox.run('shard', 'verify', '--endpoint', first.grpc)).toMatchObject({ code: 0 });
 
-    // The older build: refused by the folder, by the node's own record, and by the cluster that it wants to join.
+    // The older build is rejected by the data directory, by the node's own record, and by the cluster that it tries to
+    // join.
     await second.kill('SIGTERM');
     expect(await refusedStart(['--data', second.folder])).toMatch(
       new RegExp(`data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${CURRENT}`),

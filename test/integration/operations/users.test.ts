@@ -1,4 +1,7 @@
-/** A real node with TLS and users, as real clients meet it at each listener (docs/operations/security.md). The tests share the node. */
+/**
+ * Tests a real node with TLS and users, using real clients on each listener (docs/operations/security.md). The tests
+ * share the node.
+ */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -191,7 +194,7 @@ it('the SDK reports a wrong login, a missing permission, and a user who is remov
   }
 });
 
-/** Null if the node closes the connection. */
+/** Returns null if the node closes the connection. */
 async function connectFrom(localAddress: string, port: number): Promise<tls.TLSSocket | null> {
   const socket = tls.connect({
     socket: net.connect({ host: '127.0.0.1', port, localAddress }),
@@ -235,7 +238,7 @@ it('a lost password is replaced at the node, and no secret is in a file, a log, 
   );
   expect(shown.join() + node.log()).not.toMatch(/the-secret|qrt_/);
   expect(spawnSync('grep', ['-rE', 'the-secret|qrt_', node.folder]).status).toBe(1);
-  // The log has the hashes of passwords.
+  // The log contains password hashes.
   expect(statSync(`${node.folder}/log`).mode & 0o777).toBe(0o700);
 });
 

@@ -1,11 +1,11 @@
-/** Clients of the SDK for the tests of this folder. They use the cluster of `../cluster.ts`. */
+/** SDK clients for the tests in this folder. They use the cluster from `../cluster.ts`. */
 import { afterAll, inject } from 'vitest';
 
 import { connect } from '../../../src/sdk.js';
 
 export const { endpoints } = inject('cluster');
 
-/** A client that is closed after the tests of the file. It waits out an election on a busy machine. */
+/** A client that is closed after the file's tests. It waits out an election on a busy machine. */
 export async function connected() {
   const cache = await connect({ endpoints, deadline: '90s', breaker: false });
   afterAll(() => cache.close());

@@ -1,4 +1,7 @@
-/** `quorate/express-session`. express-session publishes no test kit, so each method of its `Store` is used through it. */
+/**
+ * Tests `quorate/express-session`. express-session has no test kit, so each `Store` method is tested through the
+ * middleware.
+ */
 import { EventEmitter, once } from 'node:events';
 import { promisify } from 'node:util';
 import { RedisStore } from 'connect-redis';

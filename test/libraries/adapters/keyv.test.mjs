@@ -1,4 +1,7 @@
-/** `quorate/keyv`: what Keyv's test kit leaves out, and cache-manager on top of it, which publishes no kit. */
+/**
+ * Tests what Keyv's test kit doesn't cover in `quorate/keyv`. Also tests cache-manager on top of it, which has no test
+ * kit.
+ */
 import { createCache } from 'cache-manager';
 import Keyv from 'keyv';
 import { describe, expect, it } from 'vitest';
@@ -43,7 +46,7 @@ describe('Keyv', () => {
     },
   );
 
-  it("passes on the client's errors, and refuses a client that was not awaited", async () => {
+  it("passes on the client's errors, and rejects a client that was not awaited", async () => {
     const keyv = keyvOf(await closedClient(), 'away');
     keyv.on('error', () => undefined);
     await expect(keyv.get('a')).rejects.toMatchObject({ name: 'QuorateError' });

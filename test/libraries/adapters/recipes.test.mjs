@@ -1,6 +1,7 @@
 /**
- * The programs of docs/guides/adapters.md, as they stand there, in a project that has the built package and the hosts. They print what
- * they say, and TypeScript accepts them: so the adapters' types fit those of their hosts.
+ * Runs the programs in docs/guides/adapters.md unchanged, in a project with the built package and the host libraries.
+ * They must print the documented output and pass the type check, which shows that the adapters' types match their
+ * hosts' types.
  */
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -75,7 +76,7 @@ it('the page has a program for each host, and names the versions that are tested
   }
 });
 
-it.each(recipes)('the program for $title prints what it says', async ({ title, program }) => {
+it.each(recipes)('the program for $title prints the documented output', async ({ title, program }) => {
   const out = [...program.matchAll(/\/\/ prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join('');
   const text = program.replace("['127.0.0.1:7600']", `${JSON.stringify(endpoints)}, deadline: '90s'`);
   expect(out).not.toBe('');

@@ -1,4 +1,7 @@
-/** `quorate/unstorage`. unstorage publishes no test kit, so each member of its `Driver` is used through a real storage. */
+/**
+ * Tests `quorate/unstorage`. unstorage has no test kit, so each `Driver` member is tested through a real storage
+ * instance.
+ */
 import { createStorage, prefixStorage, restoreSnapshot, snapshot } from 'unstorage';
 import { expect, it, vi } from 'vitest';
 
@@ -105,7 +108,7 @@ it('a gap in the watch, and its failure, go to onWatchGap', async () => {
   await expect.poll(() => gaps).toEqual([undefined, undefined, failure]);
 });
 
-it("passes on the client's errors, and refuses an empty base", async () => {
+it("passes on the client's errors, and rejects an empty base", async () => {
   const storage = storageOf(await closedClient());
   await expect(storage.getItem('a')).rejects.toMatchObject({ name: 'QuorateError' });
   await expect(storage.watch(() => undefined)).rejects.toMatchObject({ name: 'QuorateError' });

@@ -67,7 +67,7 @@ onEachLayout(({ producer, worker }) => {
     const { queue, workers } = await openBoth('stalls', context, { stallInterval: 100 });
     const succeeded = next(queue, 'job succeeded');
     const { id } = await queue.createJob({}).save();
-    // What a worker does to take a job. This one dies right afterward.
+    // Take a job as a worker would. This worker dies right afterward.
     await new Promise((resolve) => queue.client.rpoplpush('bq:stalls:waiting', 'bq:stalls:active', resolve));
     workers.process(async () => 'rescued');
     await context.expect.poll(() => workers.checkStalledJobs()).toBe(1);

@@ -102,7 +102,8 @@ onEachLayout(({ producer, worker, observer }) => {
     await (await queue.getNextJob()).releaseLock();
     const stalled = [];
     queue.on('stalled', ({ id }) => stalled.push(id));
-    // The test runs the checks itself. A worker with a short interval would also find the jobs that it is just about to lock.
+    // The test runs the stall checks itself. A worker with a short interval would also flag jobs that it is about to
+    // lock.
     queue.settings.stalledInterval = 1;
     await expect.poll(() => queue.moveUnlockedJobsToWait().then(() => stalled)).toEqual([job.id]);
     void workers.process(async () => 'rescued');

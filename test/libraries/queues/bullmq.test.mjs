@@ -23,7 +23,7 @@ onEachLayout(({ producer, worker, observer }) => {
       return part.on('error', (error) => errors.push(error));
     };
     const queue = track(new Queue(name, at(producer)));
-    // From the start of the stream: `$` would miss a job that finishes before the first XREAD.
+    // Read from the start of the stream, because `$` would miss a job that finishes before the first XREAD.
     const events = track(new QueueEvents(name, { ...at(observer), lastEventId: '0' }));
     await events.waitUntilReady();
     const work = (processor, options) => track(new Worker(name, processor, { ...at(worker), ...options }));
@@ -132,7 +132,7 @@ onEachLayout(({ producer, worker, observer }) => {
   it('adds jobs in bulk, runs each once, and cleans up', async (context) => {
     const { expect } = context;
     const { queue, work } = await open('bulk', context);
-    // More than fit in a packed list or sorted set.
+    // More jobs than fit in a packed list or sorted set.
     const numbers = Array.from({ length: 200 }, (_, n) => n);
     await queue.addBulk(numbers.map((n) => ({ name: 'count', data: { n } })));
     const ran = [];

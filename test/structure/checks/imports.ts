@@ -1,4 +1,4 @@
-/** The import rule, by dependency-cruiser and the rules of `.dependency-cruiser.cjs`. */
+/** Checks the import rules in `.dependency-cruiser.cjs` with dependency-cruiser. */
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';

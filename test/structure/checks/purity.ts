@@ -1,6 +1,6 @@
 /**
- * The pure levels compile without Node and without a browser: with no types but the language's, `setTimeout`,
- * `process`, `performance` and `crypto` don't resolve. (`Date` and `Math.random` do: checks/words.ts bans them.)
+ * The pure levels must compile without Node.js or browser types, so that `setTimeout`, `process`, `performance` and
+ * `crypto` don't resolve. (`Date` and `Math.random` still resolve, so checks/words.ts bans them.)
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

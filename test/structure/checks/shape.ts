@@ -1,4 +1,7 @@
-/** The shape of a file: a header that says what it is for, one subject, a name, the glossary's words, no leftovers. */
+/**
+ * Checks each file's shape: a header comment, a limited length, a specific name, the glossary's terms, and no
+ * leftovers.
+ */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
@@ -8,10 +11,10 @@ import type { CheckResult } from './tree.js';
 import { sourceFiles } from './tree.js';
 
 const LINES_MAX = 1200;
-/** Drawers for everything, and names that aren't kebab-case. */
+/** Catch-all names, and names that aren't kebab-case. */
 const WRONG_FILE_NAME = /^(utils?|helpers?|common|misc|shared)\.ts$|[A-Z_]/;
 
-/** The avoided words of each place, between spaces, in the singular or the plural. */
+/** For each place, a pattern that matches its avoided words between spaces, in singular or plural. */
 const PATTERNS: Readonly<Record<Place, RegExp>> = {
   identifiers: patternOf('identifiers'),
   'file names': patternOf('file names'),
@@ -38,18 +41,18 @@ function checkFile(file: string, text: string): string[] {
   const lines = text.split('\n').length - 1;
   // test/structure/generated.test.ts proves that nothing in these folders is written by hand.
   if (lines > LINES_MAX && !file.includes('/generated/'))
-    problems.push(`${lines} lines; above ${LINES_MAX} a file is nearly always two things`);
-  if (!hasHeader(file, text)) problems.push('has no comment at its top that says what it is for');
+    problems.push(`${lines} lines; the limit is ${LINES_MAX}, so split the file by subject`);
+  if (!hasHeader(file, text)) problems.push('has no header comment that describes its purpose');
   const leftover = /\b(TODO|FIXME|XXX|HACK)\b/.exec(text);
-  if (leftover) problems.push(`${leftover[0]}: finish it, or write it down where it will be read`);
+  if (leftover) problems.push(`${leftover[0]}: finish the work, or document it instead`);
   if (WRONG_FILE_NAME.test(path.basename(file)))
-    problems.push('name the file for the one thing in it, in kebab-case');
+    problems.push('name the file after its subject, in kebab-case');
   const avoided = avoidedAmong('file names', file.toLowerCase().split(/[^a-z0-9]+/));
-  if (avoided !== null) problems.push(`the name of the file has ${avoided}`);
+  if (avoided !== null) problems.push(`the file name has ${avoided}`);
   return [...problems, ...checkComments(text), ...checkSyntax(file, text)];
 }
 
-/** A comment above everything, or a doc comment right below the imports. */
+/** A header is a comment at the top of the file, or a doc comment right below the imports. */
 function hasHeader(file: string, text: string): boolean {
   const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
   const shebangEnd = ts.getShebang(text)?.length ?? 0;
@@ -81,7 +84,7 @@ function checkSyntax(file: string, text: string): string[] {
   return [...problems];
 }
 
-/** Comments are found by their line, which is all that this needs. */
+/** Comments are detected line by line, which is accurate enough here. */
 function checkComments(text: string): string[] {
   const problems: string[] = [];
   text.split('\n').forEach((line, i) => {
@@ -98,10 +101,10 @@ function checkComments(text: string): string[] {
   return problems;
 }
 
-/** The first avoided word among these, and what to write instead. */
+/** Returns the first avoided word in `words`, and what to write instead. */
 function avoidedAmong(place: Place, words: readonly string[]): string | null {
   const word = PATTERNS[place].exec(` ${words.join(' ')} `)?.[1];
-  return word === undefined ? null : `"${word}": the word is ${AVOIDED_WORDS[word]?.instead}`;
+  return word === undefined ? null : `"${word}": instead, use ${AVOIDED_WORDS[word]?.instead}`;
 }
 
 /** `masterRegion` and `master_region` are two words each. */

@@ -1,6 +1,7 @@
 /**
- * What every structural check is: a function over a tree (a folder that has `src/` in it) that tells how many files
- * it looked at and what is wrong. A check that looked at nothing proves nothing, so that counts as a problem too.
+ * The interface of a structural check: a function that takes a tree (a folder that contains `src/`) and returns how
+ * many files it inspected and what is wrong. A check that inspected no files proves nothing, so that also counts as a
+ * problem.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
@@ -12,13 +13,13 @@ export interface CheckResult {
 
 export type StructureCheck = (tree: string) => CheckResult | Promise<CheckResult>;
 
-/** All that is wrong with a tree; empty when it is as it should be. */
+/** Returns all of a tree's problems, or an empty list if there are none. */
 export async function judge(check: StructureCheck, tree: string): Promise<readonly string[]> {
   const { files, problems } = await check(tree);
   return files > 0 ? problems : ['no file was checked', ...problems];
 }
 
-/** TypeScript files below `src/`, or below some of its folders, as paths from the tree's root; sorted. */
+/** Returns the TypeScript files in `src/` or in some of its folders, as sorted paths relative to the tree's root. */
 export function sourceFiles(tree: string, folders: readonly string[] = ['']): string[] {
   return folders
     .map((folder) => path.join('src', folder))
@@ -32,7 +33,7 @@ export function sourceFiles(tree: string, folders: readonly string[] = ['']): st
     .sort();
 }
 
-/** The folder of `src/` that a file belongs to; '' for a root. */
+/** The top-level folder in `src/` that contains the file, or '' for a file directly in `src/`. */
 export function folderOf(file: string): string {
   const parts = file.split('/');
   return parts.length > 2 ? (parts[1] ?? '') : '';

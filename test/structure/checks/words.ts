@@ -1,6 +1,7 @@
 /**
- * Names that must not be used, by syntax and not by text, so that comments and strings may speak of them:
- * clocks, dice, timers and Node outside the edges, promises below them, and what makes replicas differ.
+ * Bans clocks, randomness, timers and Node.js APIs outside the edge folders, promises in the lower levels, and anything
+ * that could make replicas diverge. It checks the syntax tree rather than the text, so comments and strings may mention
+ * these names.
  */
 import { readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
@@ -10,9 +11,9 @@ import ts from 'typescript';
 import type { CheckResult } from './tree.js';
 import { folderOf, sourceFiles } from './tree.js';
 
-/** They touch the outside; the roots of the program and of the SDK have no folder. */
+/** The folders that do I/O. '' stands for the entry points of the program and the SDK, which are in no folder. */
 const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
-/** They may speak in promises as well. */
+/** The folders that may use promises. */
 const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
 /** Replicated state and the rules it follows. */
 const DETERMINISTIC = ['base', 'raft', 'kv', 'meta', 'topology'];
@@ -27,11 +28,11 @@ const beyondTheEdge: Ban = {
   appliesTo: (folder) => !EDGES.includes(folder),
 };
 const inState: Ban = {
-  instead: 'replicas must not differ: use what the entry carries, and an explicit order',
+  instead: 'replicas must be deterministic: use values from the log entry, and an explicit order',
   appliesTo: (folder) => DETERMINISTIC.includes(folder),
 };
 const promises: Ban = {
-  instead: 'below the edges completions are callbacks from ports',
+  instead: 'outside the edge folders, use the callbacks of ports instead',
   appliesTo: (folder) => !MAY_PROMISE.includes(folder),
 };
 
@@ -103,7 +104,7 @@ function checkMember(
   }
   const isBareSort = (name === 'sort' || name === 'toSorted') && ts.isCallExpression(node.parent);
   if (isBareSort && node.parent.expression === node && node.parent.arguments.length === 0) {
-    if (TYPED_ARRAY.test(node.expression.getText())) return; // sorts by number, everywhere alike
+    if (TYPED_ARRAY.test(node.expression.getText())) return; // typed arrays sort numerically, which is deterministic
     complain(node, `${name}() without a comparator`, inState);
   }
 }
@@ -112,7 +113,7 @@ function own(table: Readonly<Record<string, Ban>>, key: string): Ban | undefined
   return Object.hasOwn(table, key) ? table[key] : undefined;
 }
 
-/** Whether the identifier stands for a global, and is not somebody's property or parameter of that name. */
+/** Whether the identifier refers to a global, rather than to a property or parameter with that name. */
 function isGlobalUse(node: ts.Identifier): boolean {
   const parent = node.parent;
   if (ts.isPropertyAccessExpression(parent)) return parent.expression === node;

@@ -70,11 +70,11 @@ export class MemoryLogStore implements LogStore {
   }
 
   succeed(): never {
-    throw new Error('no test of these stand-ins has successors');
+    throw new Error('these fakes do not support successors');
   }
 
   reopen(): never {
-    throw new Error('no test of these stand-ins reloads a replica');
+    throw new Error('these fakes do not support reloading a replica');
   }
 
   acknowledgeDiskFailures(): void {

@@ -44,7 +44,7 @@ export function peakResidentBytes(node: ServerNode): number {
 function memoryLine(node: ServerNode, name: 'VmRSS' | 'VmHWM'): number {
   const text = readFileSync(`/proc/${node.running?.pid ?? 0}/status`, 'utf8');
   const found = new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(text);
-  if (found === null) throw new Error(`the process has no ${name}: it has ended`);
+  if (found === null) throw new Error(`the process has no ${name}: it has exited`);
   return Number(found[1]) * KIB;
 }
 

@@ -277,7 +277,7 @@ export class RaftChaos {
   deliver(): void {
     const { network } = this.cluster;
     if (network.length === 0) return;
-    // Mostly in order, sometimes not.
+    // Messages are usually delivered in order, but not always.
     const at = this.prng.chance(0.7) ? 0 : this.prng.below(network.length);
     const [message] = network.splice(at, 1);
     if (message === undefined) return;

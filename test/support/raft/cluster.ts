@@ -312,7 +312,7 @@ export class RaftCluster {
   }
 }
 
-/** One atomic batch. */
+/** Saves a Ready as one atomic batch. */
 function save(
   disk: ReplicaDisk,
   ready: Ready,

@@ -28,7 +28,7 @@ function describeReadOutcome(outcome: ReadOutcome): string {
     : `read ${outcome.context} aborted, leader=${outcome.leader}`;
 }
 
-/** One line for each kind of content of the Ready, and one for each message. */
+/** Formats a Ready with one line for each kind of content, and one for each message. */
 export function describeReady(ready: Ready): string {
   const lines = [`ready ${ready.number}${ready.mustPersist ? ' must persist' : ''}`];
   const section = (name: string, items: readonly string[]): void => {
@@ -51,7 +51,7 @@ export function describeReady(ready: Ready): string {
   return lines.join('\n');
 }
 
-/** One line for the replica, one per follower. */
+/** Formats a status with one line for the replica, and one for each follower. */
 export function describeStatus(status: RaftStatus): string {
   const { configuration } = status;
   const head =

@@ -54,10 +54,10 @@ describe('the page', () => {
   it.each([
     ['| E1 | one thing | `unit/a` |\n| E3 | a third | `unit/c` |', 'E2 has no row'],
     ['| E1 | one thing | `unit/a` |\n| E1 | again | `unit/c` |', 'E1 has two rows'],
-    ['| E1 | one thing | unit/a |', 'line 1 is no row'],
-    ['| E1 | one thing | later: |', 'line 1 is no row'],
-    ['| E1 |  | `unit/a` |', 'line 1 is no row'],
-    ['| 1 | one thing | `unit/a` |', 'line 1 is no row'],
+    ['| E1 | one thing | unit/a |', 'line 1 is not a valid row'],
+    ['| E1 | one thing | later: |', 'line 1 is not a valid row'],
+    ['| E1 |  | `unit/a` |', 'line 1 is not a valid row'],
+    ['| 1 | one thing | `unit/a` |', 'line 1 is not a valid row'],
     ['# nothing here', 'there are no rows'],
   ])('%j is reported: %s', (page, problem) => {
     expect(readTable(page).problems.join('\n')).toContain(problem);
@@ -97,9 +97,9 @@ describe('a verdict', () => {
     ['a failure', [...GOOD, found('E1 fails', 'unit/a', 'failed')], 'E1 failed', 'failed'],
     ['a test that did not run', [...GOOD, found('E1 x', 'unit/a', 'not run')], 'E1 did not run', 'not run'],
     ['a skip without a reason', [...GOOD, found('E1 x', 'unit/a', 'skipped')], 'E1 did not run', 'not run'],
-    ['no test at all', GOOD.slice(2), 'E1 is called covered, and no test bears its number', 'not run'],
-    ['a stale file', GOOD.slice(1), 'E1: unit/a has no test of it', 'passed'],
-    ['a file not named', [...GOOD, found('E1 x', 'unit/d')], 'E1: unit/d has a test of it', 'passed'],
+    ['no test at all', GOOD.slice(2), 'E1 is marked as covered, but no test has its number', 'not run'],
+    ['a stale file', GOOD.slice(1), 'E1: unit/a has no test for it', 'passed'],
+    ['a file not named', [...GOOD, found('E1 x', 'unit/d')], 'E1: unit/d has a test for it', 'passed'],
   ])('fails with %s', (_, tests, problem, state) => {
     const verdict = verdictOf(tests);
     expect(verdict.ok).toBe(false);
@@ -109,7 +109,7 @@ describe('a verdict', () => {
 
   it('fails for a test of a later row, and for a number without a row', () => {
     expect(verdictOf([...GOOD, found('E2 x', 'unit/d')]).problems).toEqual([
-      'E2 is called later, and unit/d has a test of it',
+      'E2 is marked as later, but unit/d has a test for it',
     ]);
     expect(verdictOf([...GOOD, found('E9 x', 'unit/d')]).problems).toEqual(['E9 has no row']);
   });

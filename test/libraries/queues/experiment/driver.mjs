@@ -1,8 +1,8 @@
 /**
- * A producer or a worker of BullMQ, Bull or bee-queue. Usage: driver.mjs LIBRARY produce|work URL
+ * A producer or a worker for BullMQ, Bull or bee-queue. Usage: driver.mjs LIBRARY produce|work URL
  *
- * All drivers speak the same lines. A producer reads job numbers, adds each job until the library acknowledges it, and prints
- * `acknowledged N`. A worker prints `ran N`. Both print `ready` first.
+ * All drivers use the same line protocol. A producer reads job numbers, retries each job until the library acknowledges
+ * it, and prints `acknowledged N`. A worker prints `ran N`. Both print `ready` first.
  */
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -14,7 +14,7 @@ import type { Fault, System } from './system.js';
 export const SYSTEMS = ['quorate', 'redis'] as const;
 
 const RESTART_MS = 500;
-/** The jobs that are still missing count as lost when none has run for this long. */
+/** Missing jobs count as lost once no job has run for this long. */
 const LOST_AFTER_MS = 40_000;
 /** How soon the Node.js libraries detect a stalled job: BullMQ's default, and the value for runs with faults. */
 const DEFAULT_STALL_MS = 30_000;
@@ -40,7 +40,7 @@ export interface Outcome {
   readonly victims: readonly string[];
   /** How often the producer or the worker exited and was restarted. */
   readonly restarts: number;
-  /** From the first job's addition to the last job's run. */
+  /** The time from adding the first job to running the last job. */
   readonly seconds: number;
 }
 
@@ -174,7 +174,7 @@ async function runJobs(system: System, options: ExperimentOptions, drivers: Driv
       onAcknowledged();
     });
 
-  // The jobs are added in stages, with a fault a third of the way through each. So every fault meets a busy producer.
+  // The jobs are added in stages, with a fault a third of the way through each, so every fault hits a busy producer.
   const startMs = performance.now();
   const stages = system.prepareFault === null ? 1 : options.faults;
   const victims: string[] = [];

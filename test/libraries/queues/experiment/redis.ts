@@ -74,7 +74,7 @@ class ReplicatedRedis implements System {
     return this.balancer.port;
   }
 
-  /** A proxy would delay replication, so it is only there when a partition needs it. */
+  /** A proxy would delay replication, so it is used only for partitions. */
   private get host(): string {
     return this.fault === 'partition' ? PROXY_HOST : '127.0.0.1';
   }
@@ -103,7 +103,7 @@ class ReplicatedRedis implements System {
       ];
       await startServer(this.sandbox, this.sentinelPort(node), settings, ['--sentinel']);
     }
-    // It ends when the Sentinels are killed, after the run.
+    // The loop ends when the Sentinels are killed after the run.
     this.followSentinels().catch(() => undefined);
     await this.untilHealthy();
   }

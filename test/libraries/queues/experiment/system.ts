@@ -5,15 +5,15 @@ export const FAULTS = ['kill', 'partition', 'none'] as const;
 export type Fault = (typeof FAULTS)[number];
 
 export const NODES = [1, 2, 3] as const;
-/** A partition of Redis lasts longer if Sentinel hasn't promoted a replica by then. */
+/** With Redis, a partition lasts longer if Sentinel hasn't promoted a replica by then. */
 export const PARTITION_MS = 4_000;
 
 export interface System {
   readonly producerPort: number;
   readonly workerPort: number;
   /**
-   * Chooses the victim of a fault; null in a run without faults. The returned function strikes, waits until the system is
-   * healthy again, and describes the victim.
+   * Chooses the victim of a fault; null in a run without faults. The returned function injects the fault, waits until
+   * the system is healthy again, and describes the victim.
    */
   readonly prepareFault: ((round: number) => Promise<() => Promise<string>>) | null;
   close(): void;
