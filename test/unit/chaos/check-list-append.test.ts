@@ -38,7 +38,7 @@ describe('checkListAppend', () => {
     ['write skew', ['x= y+1', 'y= x+1'], 'rw rw'],
     ['a lost update', ['x= x+1', 'x= x+2'], 'rw rw'],
     ['a long fork', ['x+1', 'y+1', 'x=1 y=', 'x= y=1'], 'rw rw wr wr'],
-    ['an element from nowhere', ['x=1'], 'garbage-read'],
+    ['an element that was never appended', ['x=1'], 'garbage-read'],
     ['an append that was applied twice', ['x+1', 'x=11'], 'duplicate'],
     ['a read between two appends of a transaction', ['x+1 x+2', 'x=1'], 'intermediate-read'],
     ['two orders of one list', ['x+1', 'x+2', 'x=12', 'x=21'], 'incompatible-order'],

@@ -152,13 +152,17 @@ const ADDED = new Map<string, HistoryStatus>([
 ]);
 
 test.each([
-  ['all that was acknowledged', { a: '1' }, []],
-  ['and what may have been added', { a: '1', b: '1' }, []],
-  ['a member lost', { b: '1' }, ['a was acknowledged, but is missing']],
-  ['a member twice', { a: '2' }, ['a was added once, but its count is 2']],
-  ['an unknown one twice', { a: '1', b: '2' }, ['b was added once, but its count is 2']],
-  ['a refused one', { a: '1', c: '1' }, ['c was rejected, but is present']],
-  ['one that was made up', { a: '1', d: '1' }, ['d is present, but was never added']],
+  ['all acknowledged members', { a: '1' }, []],
+  ['a member whose addition has an unknown outcome', { a: '1', b: '1' }, []],
+  ['a lost member', { b: '1' }, ['a was acknowledged, but is missing']],
+  ['a duplicate member', { a: '2' }, ['a was added once, but its count is 2']],
+  [
+    'a duplicate member with an unknown outcome',
+    { a: '1', b: '2' },
+    ['b was added once, but its count is 2'],
+  ],
+  ['a rejected member', { a: '1', c: '1' }, ['c was rejected, but is present']],
+  ['a member that was never added', { a: '1', d: '1' }, ['d is present, but was never added']],
 ])('a set with %s', (_, found, problems) => {
   expect(checkSets(ADDED, new Map(Object.entries(found))).problems).toEqual(problems);
 });
@@ -180,7 +184,7 @@ const SHARDS = [{ id: 3, replicas: [{ node: 1, replica: 5, isLearner: false }] }
 const TIDY: DiskContents = { node: 1, replicas: [{ group: 3, replica: 5 }], files: ['g3/10-2.ckpt'] };
 
 test.each([
-  ['what the cluster knows', [TIDY], []],
+  ['only the expected replicas', [TIDY], []],
   [
     'a replica that was removed',
     [TIDY, { node: 2, replicas: [{ group: 3, replica: 4 }], files: [] }],

@@ -114,33 +114,45 @@ describe('TTLs', () => {
 
 describe('arguments', () => {
   it.each([
-    ['a key that is neither', (c: CacheClient) => c.get(5 as unknown as string), 'key'],
+    ['a key that is neither a string nor bytes', (c: CacheClient) => c.get(5 as unknown as string), 'key'],
     ['a key that is too long', (c: CacheClient) => c.get('k'.repeat(65_536)), 'key'],
     ['an undefined value', (c: CacheClient) => c.set('k', undefined as never), 'value'],
     ['an instance of a class', (c: CacheClient) => c.set('k', new (class Row {})()), 'value'],
     ['a value in the wrong format', (c: CacheClient) => c.set('k', 1, { as: 'string' }), 'value'],
     ['an unknown option', (c: CacheClient) => c.set('k', 'v', { tll: 5 } as object), 'options'],
-    ['options that are none', (c: CacheClient) => c.get('k', 'json' as unknown as object), 'options'],
-    ['an unknown form', (c: CacheClient) => c.get('k', { as: 'xml' as 'json' }), 'as'],
+    [
+      'options that are not an object',
+      (c: CacheClient) => c.get('k', 'json' as unknown as object),
+      'options',
+    ],
+    ['an unknown format', (c: CacheClient) => c.get('k', { as: 'xml' as 'json' }), 'as'],
     [
       'an unknown consistency',
       (c: CacheClient) => c.get('k', { consistency: 'strong' as 'lease' }),
       'consistency',
     ],
-    ['a deadline of nothing', (c: CacheClient) => c.get('k', { deadline: 0 }), 'deadline'],
+    ['a deadline of zero', (c: CacheClient) => c.get('k', { deadline: 0 }), 'deadline'],
     ['a deadline of days', (c: CacheClient) => c.get('k', { deadline: '2d' }), 'deadline'],
-    ['a signal that is none', (c: CacheClient) => c.get('k', { signal: {} as AbortSignal }), 'signal'],
-    ['a broken delta', (c: CacheClient) => c.increment('k', 0.5), 'delta'],
+    [
+      'a signal that is not an AbortSignal',
+      (c: CacheClient) => c.get('k', { signal: {} as AbortSignal }),
+      'signal',
+    ],
+    ['a fractional delta', (c: CacheClient) => c.increment('k', 0.5), 'delta'],
     ['a delta over 64 bits', (c: CacheClient) => c.increment('k', 2n ** 63n), 'delta'],
     ['a negative version', (c: CacheClient) => c.compareAndSet('k', -1, 'v'), 'expectedVersion'],
-    ['a moment before time', (c: CacheClient) => c.set('k', 'v', { expireAt: -5 }), 'expireAt'],
-    ['keys that are no list', (c: CacheClient) => c.getMany('abc' as unknown as string[]), 'keys'],
+    ['a negative expiry time', (c: CacheClient) => c.set('k', 'v', { expireAt: -5 }), 'expireAt'],
+    ['keys that are not an array', (c: CacheClient) => c.getMany('abc' as unknown as string[]), 'keys'],
     [
-      'an entry that is no pair',
+      'an entry that is not a pair',
       (c: CacheClient) => c.setMany(['k'] as unknown as [string, string][]),
       'entries[0]',
     ],
-    ['a wrong key among many', (c: CacheClient) => c.deleteMany(['a', 7 as unknown as string]), 'keys[1]'],
+    [
+      'one invalid key among many',
+      (c: CacheClient) => c.deleteMany(['a', 7 as unknown as string]),
+      'keys[1]',
+    ],
   ])('%s is INVALID_ARGUMENT, and nothing is sent', async (_, ask, argument) => {
     const { world, client } = await oneShard();
     await expect(after(world, ask(client) as Promise<unknown>)).rejects.toMatchObject({

@@ -143,8 +143,8 @@ describe('rejected requests', () => {
     ['a kind that is an integer', field(2, 3 * 8, 1)],
     ['a kind that is longer than its operation', field(2, 4 * 8 + 2, 9)],
     ['a value that is an integer', operation(field(4, 8, 1))],
-    ['a time to live that is text', operation(field(4, field(2, field(1, 1))))],
-    ['a time to live above 2^53 - 1', operation(field(4, field(2, 8, Uint8Array.from(ones(8)), 1)))],
+    ['a TTL that is text', operation(field(4, field(2, field(1, 1))))],
+    ['a TTL above 2^53 - 1', operation(field(4, field(2, 8, Uint8Array.from(ones(8)), 1)))],
     ['a group inside a kind', operation(field(5, 11))],
   ])('%s', (_, message) => {
     const request = new PipelineRequestReader().reset(message);

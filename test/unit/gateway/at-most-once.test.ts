@@ -122,7 +122,7 @@ describe('E69 E117 a forwarded write', () => {
         s.w.node(2).replica(1).ok();
       },
     ],
-    ['whose link broke when it was under way', (s) => s.w.peers.cut(1, 2)],
+    ['whose link broke while it was in flight', (s) => s.w.peers.cut(1, 2)],
     ['whose leader lost its leadership', (s) => s.w.node(2).replica(1).fail('OUTCOME_UNKNOWN')],
     ['whose leader went silent', () => undefined],
   ];

@@ -123,9 +123,9 @@ test('E107 a rejected command is not run after a later one whose outcome is unkn
 });
 
 test.each([
-  ['the link broke under both', (w: GatewayWorld) => w.peers.cut(1, 2)],
+  ['the link broke while both were in flight', (w: GatewayWorld) => w.peers.cut(1, 2)],
   [
-    'the leader refused the read and does not know what became of the write',
+    'the leader rejected the read, and the write has an unknown outcome',
     (w: GatewayWorld) => {
       w.node(2).replica(1).refuse('NOT_LEADER', 0);
       w.node(2).replica(1).fail('OUTCOME_UNKNOWN');

@@ -42,13 +42,13 @@ function append(
 }
 
 test.each([
-  ['begins behind it, where the logs agree', append(4, 1), false],
-  ['begins behind the end of this log', append(9, 2), false],
-  ['has it among its entries', append(2, 1, [makeEntry(3, 1)]), false],
-  ['has another one in its place', append(2, 1, [makeEntry(3, 2)]), true],
-  ['ends before it', append(2, 1), true],
-  ['stands on another one', append(3, 2), true],
-])('a leader that %s', (_what, message, contradicts) => {
+  ['starts after the committed entry, where the logs agree', append(4, 1), false],
+  ['starts after the end of this log', append(9, 2), false],
+  ['contains the committed entry', append(2, 1, [makeEntry(3, 1)]), false],
+  ['has a different entry at the commit index', append(2, 1, [makeEntry(3, 2)]), true],
+  ['ends before the committed entry', append(2, 1), true],
+  ['follows a different entry at the commit index', append(3, 2), true],
+])('an append that %s', (_what, message, contradicts) => {
   expect(new LostCommitCheck().contradicts(message, RAFT)).toBe(contradicts);
 });
 

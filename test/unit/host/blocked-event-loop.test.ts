@@ -192,8 +192,8 @@ test('E113 a stall wakes no quiesced group while frames from its leader’s node
 });
 
 test.each([
-  ['four election time-outs', 4, false],
-  ['one election time-out, its link being down,', 1, true],
+  ['four election timeouts', 4, false],
+  ['one election timeout while its link is down', 1, true],
 ])(
   'E111 E113 silence from the leader’s node for %s wakes a quiesced follower, which campaigns',
   (_what, factor, isDown) => {

@@ -53,7 +53,10 @@ describe.each(REASONS)('a transfer for the reason %s', (reason) => {
 
   it.each([
     ['is stopping', (hosts: TestHosts) => void hosts.stopping.add(2)],
-    ['is short of disk', (hosts: TestHosts) => (hosts.freeBytes = (node) => (node === 2 ? -1 : Infinity))],
+    [
+      'is low on disk space',
+      (hosts: TestHosts) => (hosts.freeBytes = (node) => (node === 2 ? -1 : Infinity)),
+    ],
     ['has a wrong clock', (hosts: TestHosts) => (hosts.node(2).clock.wallOffsetMs = 60_000)],
     ['is down', (hosts: TestHosts) => hosts.peers.isolate(2)],
   ])('never goes to a node that %s', (_, spoil) => {

@@ -40,7 +40,7 @@ function world(founded: boolean) {
 }
 
 test.each([
-  ['one that waits for a cluster', false],
+  ['a server that waits for a cluster', false],
   ['a member', true],
 ])('asked to stop twice at any moment of its start: %s', (_, founded) => {
   for (const momentMs of MOMENTS_MS) {

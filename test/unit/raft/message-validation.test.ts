@@ -49,14 +49,14 @@ test.each(MESSAGE_TYPES)(
 );
 
 const BAD_ENTRIES: readonly (readonly [string, number, number, readonly Entry[]])[] = [
-  ['a gap before the first', 1, 1, [makeEntry(3, 1)]],
-  ['a gap inside', 1, 1, [makeEntry(2, 1), makeEntry(4, 1)]],
-  ['an entry twice', 1, 1, [makeEntry(2, 1), makeEntry(2, 1)]],
-  ['a term that falls', 1, 1, [makeEntry(2, 2), makeEntry(3, 1)]],
-  ['a term before the one that it follows', 1, 2, [makeEntry(2, 1)]],
-  ['a term of the future', 1, 1, [makeEntry(2, 9)]],
-  ['a place behind a future term', 1, 9, []],
-  ['an index past all numbers', 2 ** 53 - 1, 1, [makeEntry(2 ** 53, 1)]],
+  ['a gap before the first entry', 1, 1, [makeEntry(3, 1)]],
+  ['a gap between entries', 1, 1, [makeEntry(2, 1), makeEntry(4, 1)]],
+  ['a duplicate entry', 1, 1, [makeEntry(2, 1), makeEntry(2, 1)]],
+  ['a decreasing term', 1, 1, [makeEntry(2, 2), makeEntry(3, 1)]],
+  ['a term below that of the preceding entry', 1, 2, [makeEntry(2, 1)]],
+  ['an entry from a future term', 1, 1, [makeEntry(2, 9)]],
+  ['a preceding entry from a future term', 1, 9, []],
+  ['an index above 2^53 - 1', 2 ** 53 - 1, 1, [makeEntry(2 ** 53, 1)]],
 ];
 
 test.each(BAD_ENTRIES)('an append with %s is dropped', (_what, prevIndex, prevTerm, entries) => {

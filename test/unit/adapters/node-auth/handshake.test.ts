@@ -50,7 +50,12 @@ test.for<[string, string, Server, Server, Partial<Dial>?]>([
     { token: TOKEN },
     { ...MEMBER, wallMs: NOW_MS + 1 },
   ],
-  ['a token whose end was moved', 'wrong_proof', { token: { ...TOKEN, id: flipped(TOKEN.id, 9) } }, MEMBER],
+  [
+    'a token with a modified expiry',
+    'wrong_proof',
+    { token: { ...TOKEN, id: flipped(TOKEN.id, 9) } },
+    MEMBER,
+  ],
   [
     'the id of a token without its key',
     'wrong_proof',

@@ -38,7 +38,7 @@ function errorsOf(...writes: Write[]): (string | undefined)[] {
 it.for([
   ['a negative version', transaction(set, increment(-5n)), set],
   ['a version above 2^53', transaction(increment(1n), increment(2n ** 62n)), compareAndSet],
-  ['a time to live above 2^53', increment(2n ** 62n), transaction(ttl, ttl)],
+  ['a TTL above 2^53', increment(2n ** 62n), transaction(ttl, ttl)],
 ] as const)(
   'a reused sequence number is rejected when its first result would be decoded as %s',
   ([, first, second]) => {

@@ -57,12 +57,8 @@ const needsScript = (context: TestContext): void => {
 
 it.for([
   ['in colours', {}, { columns: COLUMNS, draws: true, stands: RED }],
-  [
-    'without colours where NO_COLOR is set',
-    { NO_COLOR: '1' },
-    { columns: COLUMNS, draws: true, stands: 'out' },
-  ],
-  ['without drawing where it is dumb', { TERM: 'dumb' }, { columns: 0, draws: false, stands: 'out' }],
+  ['without colors if NO_COLOR is set', { NO_COLOR: '1' }, { columns: COLUMNS, draws: true, stands: 'out' }],
+  ['without redrawing if TERM is dumb', { TERM: 'dumb' }, { columns: 0, draws: false, stands: 'out' }],
 ] as const)('a terminal is written to %s', async ([, environment, expected], context) => {
   needsScript(context);
   const { code, seen } = await atTerminal(LOOK, environment);

@@ -7,11 +7,11 @@ import { decodeHops, encodeHops, hopCountOf } from '../../../../src/gateway/forw
 test.each([
   ['a write', CommandFlag.write],
   ['a write that is alone', CommandFlag.write + CommandFlag.alone],
-  ['a write behind reads', CommandFlag.write + CommandFlag.afterReads],
+  ['a write that follows reads', CommandFlag.write + CommandFlag.afterReads],
   ['a read in the log', CommandFlag.readInLog],
-  ['a read in the log behind reads', CommandFlag.readInLog + CommandFlag.afterReads],
+  ['a read in the log that follows reads', CommandFlag.readInLog + CommandFlag.afterReads],
   ['a read', Consistency.linearizable],
-  ['a read of a quorum', Consistency.quorum],
+  ['a quorum read', Consistency.quorum],
 ])('%s arrives unchanged', (_what, flags) => {
   const hops = encodeHops(flags);
   expect(hopCountOf(hops)).toBe(1);

@@ -105,7 +105,7 @@ describe('sequences', () => {
   it.each([
     ['no session', { session: 0, sequence: 1 }],
     ['no sequence', { sequence: 0, lowestUnanswered: 0 }],
-    ['a lowest above its own', { sequence: 3, lowestUnanswered: 4 }],
+    ['a lowest unanswered sequence above their own', { sequence: 3, lowestUnanswered: 4 }],
   ])('with %s are malformed', (_what, fields) => {
     const d = new KvDriver();
     expect(d.run(cmd.inSession(cmd.incrby('n', 1n), fields))).toBe('-malformed');
@@ -162,8 +162,8 @@ describe('a session', () => {
   });
 
   it.each([
-    ['has ended before it was heard of', { grantedMs: 400_000 }],
-    ['was granted far ahead of the time', { grantedMs: 1_000_000 + 60_001 }],
+    ['expired before its first use', { grantedMs: 400_000 }],
+    ['was granted far in the future', { grantedMs: 1_000_000 + 60_001 }],
     ['would live too long', { lifetimeMs: 3_600_001 }],
   ])('does not open when it %s', (_what, fields) => {
     const d = new KvDriver();
