@@ -10,7 +10,7 @@ const HELP = `npm run docs:site -- [options]
 
 Installs VitePress and builds the documentation as a static site in build/docs-site.
 
-  --serve           then serve it at http://127.0.0.1:4173/
+  --serve           serve the site at http://127.0.0.1:4173/ after building it
   --base PATH       the path under which the site will be hosted (default /)
   --source-url URL  where the repository's files can be viewed; without it, links to source files become plain text`;
 
@@ -29,6 +29,9 @@ const { values } = parseArgs({
   },
 });
 
+/** VitePress needs a slash at both ends. */
+const base = path.posix.join('/', values.base, '/');
+
 function run(program: string, ...args: string[]): void {
   const env = { ...process.env, DOCS_SOURCE_URL: values['source-url'] };
   const { status } = spawnSync(program, args, { cwd: SITE, stdio: 'inherit', env });
@@ -36,7 +39,7 @@ function run(program: string, ...args: string[]): void {
 }
 
 function vitepress(command: string, ...args: string[]): void {
-  run(process.execPath, 'node_modules/vitepress/bin/vitepress.js', command, '--base', values.base, ...args);
+  run(process.execPath, 'node_modules/vitepress/bin/vitepress.js', command, '--base', base, ...args);
 }
 
 function copyPages(): void {
@@ -57,7 +60,7 @@ else {
   console.log(`The site is in ${path.relative(ROOT, OUT)}.`);
   if (values.serve) {
     // The generator's own preview server would listen on all interfaces.
-    const preview = ['preview', '--host', '127.0.0.1', '--base', values.base, '--outDir', OUT];
+    const preview = ['preview', '--host', '127.0.0.1', '--base', base, '--outDir', OUT];
     run(process.execPath, 'node_modules/vite/bin/vite.js', ...preview);
   }
 }

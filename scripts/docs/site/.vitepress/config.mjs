@@ -49,6 +49,25 @@ function extendMarkdown(markdown) {
   markdown.renderer.rules.code_inline = (...args) => inlineCode(...args).replace('<code', '<code v-pre');
 }
 
+/** VitePress copies the source of these functions to the browser, so they can't use anything else in this file. */
+const miniSearch = {
+  options: {
+    /**
+     * Drops filler words, which would match almost every section as prefixes. A heading or a query (which has no `field`)
+     * also counts as one phrase, so that the section with exactly that heading ranks first.
+     */
+    tokenize: (text, field) => {
+      const words = text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? [];
+      const terms = words.filter((word) => !/^(a|an|the|of|to|do|i|how)$/.test(word));
+      return terms.length > 1 && (field ?? 'title') === 'title' ? [...terms, words.join(' ')] : terms;
+    },
+  },
+  searchOptions: {
+    /** Ranks the pages for users above the pages for contributors. */
+    boostDocument: (url) => (/\/(decisions|internals)\/|CHANGELOG/.test(url) ? 0.5 : 1),
+  },
+};
+
 export default defineConfig({
   title: 'Quorate',
   description: 'A sharded key-value cache that speaks the Redis protocol and replicates every write with Raft.',
@@ -62,6 +81,6 @@ export default defineConfig({
     nav: [{ text: 'All pages', link: `/${asIndex(INDEX)}`, activeMatch: '^/docs/$' }],
     sidebar,
     outline: [2, 3],
-    search: { provider: 'local', options: { detailedView: true } },
+    search: { provider: 'local', options: { detailedView: true, miniSearch } },
   },
 });
