@@ -1,6 +1,6 @@
 /**
- * Five projects that run one after the other, two files at a time. A path on the command line picks files from all of them.
- * scripts/test.mjs runs the two that only compute, `quick` and `sim`, beside the others.
+ * Defines five projects that run sequentially, two files at a time. A path on the command line selects files from all
+ * projects. scripts/test.mjs runs the CPU-bound projects, `quick` and `sim`, concurrently with the others.
  */
 import v8 from 'node:v8';
 import { defineConfig } from 'vitest/config';
@@ -11,11 +11,13 @@ import { SummaryReporter } from './test/support/runner/reporter.js';
 import { INTEGRATION_TESTS, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
 import { SlowFirstSequencer } from './test/support/runner/sequencer.js';
 
-/** For tests that only compute: how long that takes says more of the machine's other work than of ours. */
+/**
+ * The timeout for CPU-bound tests. It is generous, because their duration depends mostly on how busy the machine is.
+ */
 const COMPUTING_MS_MAX = 1_200_000;
 
-// For the worker threads, not for the processes that tests start. Tests run a lot of code a few times, so cheap compilation pays
-// more than the fastest code, and they produce a lot of short-lived garbage.
+// These flags apply to the worker threads, not to processes that tests start. Tests run a lot of code only a few times,
+// so fast compilation matters more than fast code. They also produce a lot of short-lived garbage.
 v8.setFlagsFromString(
   '--always-sparkplug --max-inlined-bytecode-size-cumulative=200 --interrupt-budget=500000',
 );
@@ -84,7 +86,7 @@ export default defineConfig({
           ...IN_THREADS,
           name: 'sim',
           include: SIM_TESTS,
-          // Each worker spends many seconds on optimizing the same code.
+          // Each worker spends many seconds optimizing the same code.
           maxWorkers: IS_SHORT ? 1 : 2,
           sequence: { groupOrder: 3 },
         },

@@ -1,14 +1,15 @@
 /**
- * Builds dist/ from src/. `dist/src` has a file for each module, for the SDK and for debugging. `dist/bin` is the program, with
- * its modules joined into a few files, since Node.js needs about a millisecond to load each file. `dist/entries` has what users
- * import as `quorate/NAME`. `dist/console` is the web console. `dist/chaos` is the harness of `quorate chaos`.
- * packages/build.mjs adds what only the packed packages need.
+ * Builds dist/ from src/. `dist/src` has one file per module, for the SDK and for debugging. `dist/bin` is the program,
+ * bundled into a few files because Node.js takes about a millisecond to load each file. `dist/entries` has the modules
+ * that users import as `quorate/NAME`. `dist/console` is the web console, and `dist/chaos` is the `quorate chaos`
+ * harness. packages/build.mjs adds the files that only the npm packages need.
  *
- * The types are not checked here, so that a build is fast: `npm run typecheck` and `npm test` do that. With `--if-needed` it
- * builds only if a source file is newer than the last build.
+ * To keep the build fast, types aren't checked here; `npm run typecheck` and `npm test` check them. With `--if-needed`,
+ * the build runs only if a source file is newer than the last build.
  *
- * It compiles into a temporary folder and renames the result, so a failed build leaves the last one as it was, and two builds at
- * once don't mix. The stamp is written last, so an interrupted build doesn't count. The next build deletes what it left.
+ * The output is compiled into a temporary directory and then renamed, so a failed build leaves the previous one intact,
+ * and concurrent builds don't mix their files. The stamp file is written last, so an interrupted build doesn't count as
+ * up to date. A later build deletes its leftovers.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -28,7 +29,7 @@ import { buildSync } from 'esbuild';
 import { rolldown } from 'rolldown';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
-import { APART, licencesOf, root } from './packages/joining.mjs';
+import { APART, licencesOf, root } from './packages/bundling.mjs';
 
 const stamp = path.join(root, 'dist', '.built');
 const inputs = [
@@ -44,7 +45,10 @@ const modules = path.join(root, 'dist', 'src');
 const programFolder = path.join(root, 'dist', 'bin');
 const program = path.join(programFolder, 'quorate.js');
 
-/** Newest change below a path, folders included: a removed file changes its folder. */
+/**
+ * Returns the latest modification time under a path. Directories count too, because removing a file modifies its
+ * directory.
+ */
 function newestMs(file) {
   const stats = statSync(file);
   if (!stats.isDirectory()) return stats.mtimeMs;
@@ -57,7 +61,7 @@ function isFresh() {
   return inputs.every((input) => newestMs(path.join(root, input)) <= builtMs);
 }
 
-/** Far longer than a build takes: an older temporary folder was left by an interrupted build. */
+/** Far longer than a build takes, so any older temporary directory was left by an interrupted build. */
 const STALE_MS = 600_000;
 
 function sweepStale() {
@@ -77,10 +81,7 @@ const require = makeRequire(import.meta.url);`;
 /** How `quorate.js` imports the server. */
 const SERVER = './roots/server.js';
 
-/**
- * Joins the modules of the command line. Modules that a command loads only when it needs them stay in files of their own.
- * Returns the source files.
- */
+/** Bundles the CLI, and returns its source files. Modules that a command loads lazily stay in separate files. */
 function joinCommandLine(entry, folder) {
   const { metafile } = buildSync({
     absWorkingDir: root,
@@ -102,8 +103,8 @@ function joinCommandLine(entry, folder) {
 }
 
 /**
- * Joins the modules of the server into one CommonJS module, and returns the source files. V8 treats the functions, classes and
- * constants of such a module as compile-time constants, but not those of an ES module, nor those that esbuild has joined
+ * Bundles the server into one CommonJS module, and returns its source files. V8 treats the functions, classes and
+ * constants of such a module as compile-time constants, which it doesn't do for an ES module or an esbuild bundle
  * (docs/decisions/0101-fewer-rounds.md).
  */
 async function joinServer(entry, file) {
@@ -118,7 +119,7 @@ async function joinServer(entry, file) {
   const { output } = await bundle.generate({
     format: 'cjs',
     strict: true,
-    codeSplitting: { groups: [{ name: 'main', tags: ['$initial'] }] }, // all that is not loaded lazily
+    codeSplitting: { groups: [{ name: 'main', tags: ['$initial'] }] }, // everything that isn't loaded lazily
     comments: false,
     entryFileNames: 'server.cjs',
     chunkFileNames: '[hash].cjs',
@@ -131,7 +132,10 @@ async function joinServer(entry, file) {
   return output.flatMap(({ moduleIds }) => moduleIds.map((id) => path.relative(root, id)));
 }
 
-/** V8 keeps the source in memory, with two bytes per character if a single one needs them. */
+/**
+ * Escapes non-ASCII characters. V8 keeps the source in memory, and one wide character makes it use two bytes for every
+ * character.
+ */
 function toAscii(code) {
   return code.replaceAll(/[\u0080-\uffff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
@@ -144,7 +148,7 @@ async function buildProgram(modulesFolder, folder) {
   writeFileSync(path.join(folder, 'LICENSES'), licencesOf(sources));
 }
 
-/** For each entry of the package, a module and its types that pass on what its file in dist/src exports. */
+/** For each package entry point, writes a module and a declaration file that re-export its file in dist/src. */
 function writeEntries(folder) {
   mkdirSync(folder);
   for (const [name, file] of Object.entries({ ...CLIENT_ENTRIES, ...SERVER_ENTRIES })) {
@@ -153,7 +157,7 @@ function writeEntries(folder) {
   }
 }
 
-/** The web console: one script and one style sheet, with their libraries inside. */
+/** Bundles the web console and its libraries into one script and one style sheet. */
 function buildConsole(folder) {
   const { metafile } = buildSync({
     absWorkingDir: root,
@@ -174,7 +178,7 @@ function buildConsole(folder) {
   writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
 }
 
-/** The chaos harness, and the module that it has its nodes load first. Neither is a part of the program. */
+/** Bundles the chaos harness and the module that it preloads into its nodes. Neither is part of the main program. */
 function buildChaos(folder) {
   buildSync({
     absWorkingDir: root,
@@ -184,7 +188,7 @@ function buildChaos(folder) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
-    packages: 'external', // all are dependencies of the package
+    packages: 'external', // these are all dependencies of the package
     logLevel: 'warning',
   });
   copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
@@ -203,7 +207,7 @@ async function build() {
     buildConsole(path.join(beside, 'console'));
     buildChaos(path.join(beside, 'chaos'));
     rmSync(stamp, { force: true });
-    rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was made from the last build
+    rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was generated from the previous build
     for (const folder of [
       modules,
       programFolder,
@@ -213,7 +217,7 @@ async function build() {
       renameSync(path.join(beside, path.basename(folder)), folder);
     }
     chmodSync(program, 0o755);
-    // Dated at the start: what was changed while we compiled makes the next build.
+    // Use the start time, so that a file that changed during this build triggers another build.
     writeFileSync(stamp, `${startedAt.toISOString()}\n`);
     utimesSync(stamp, startedAt, startedAt);
     console.log(`build: dist/ in ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);

@@ -11,7 +11,7 @@ import { buildSync } from 'esbuild';
 const REMOVE_ITSELF = `import { rmSync as removeBundle } from 'node:fs';
 removeBundle(new URL('.', import.meta.url), { recursive: true });`;
 
-// The program sees itself and its own arguments.
+// Remove this script from argv, so that the program sees only its own path and arguments.
 process.argv.splice(1, 1);
 const [, file] = process.argv;
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));

@@ -31,7 +31,7 @@ function install() {
 
 if (!isInstalled()) {
   console.error('setup: installing the dependencies (npm ci)');
-  // One of hundreds of requests to the registry may fail, so it tries twice.
+  // Try twice, because any one of the hundreds of registry requests may fail.
   if (!install() && !install()) {
     console.error('setup: npm ci failed; check that the npm registry is reachable, and try again');
     process.exitCode = 1;

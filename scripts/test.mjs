@@ -18,11 +18,11 @@ const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const bin = (...parts) => [process.execPath, path.join(root, 'node_modules', ...parts)];
 
 const words = process.argv.slice(2);
-/** Tests that were picked by their paths. */
+/** The paths of the selected tests. */
 const picked = words.filter((word) => word !== '--all');
 const isShort = words.length === 0;
 
-/** One after the other. */
+/** The static checks, which run sequentially. */
 const checks = [
   ['typecheck', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'tsconfig.json', '--noEmit']],
   ['typecheck of the console', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'console']],
@@ -67,10 +67,10 @@ async function runTests(options, prefix = []) {
   try {
     result = JSON.parse(readFileSync(counts, 'utf8'));
   } catch {
-    console.log('FAILED the tests did not run to their end');
+    console.log('FAILED the test run did not finish');
   }
   rmSync(folder, { recursive: true, force: true });
-  // Whatever failed outside a test (a file that doesn't load, a leaked error) counts once.
+  // A failure outside any test, such as a file that doesn't load or an unhandled error, counts as one failed test.
   if (code !== 0 && result.failed === 0) result.failed = 1;
   if (result.passed + result.failed + result.skipped === 0) result.failed = 1;
   for (const kind of Object.keys(total)) total[kind] += result[kind];
@@ -81,10 +81,10 @@ const projects = (...names) => names.flatMap((name) => ['--project', name]);
 
 async function runForeground() {
   if (picked.length > 0) return runTests(picked);
-  // A short run has so few real processes that this lane would otherwise end long before the other.
+  // A short run starts few real processes, so the simulator runs here to balance the foreground and background work.
   if (isShort) return runTests(projects('io', 'integration', 'sim'));
   await runTests(projects('io', 'integration'));
-  // The libraries that use Redis share a cluster, which would be in the way of the other tests.
+  // The Redis library tests share a cluster, which would interfere with the other tests.
   await runTests(projects('libraries'));
 }
 
@@ -98,6 +98,6 @@ async function runBackground() {
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]);
 await Promise.all([runForeground(), runBackground()]);
 for (const failure of failures) console.log(failure);
-if (total.skipped > 0) console.log(`${total.skipped} tests were skipped; each said above what it needs`);
+if (total.skipped > 0) console.log(`${total.skipped} tests were skipped; the output above shows what each one needs`);
 console.log(`${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed > 0 ? 1 : 0;

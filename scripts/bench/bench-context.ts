@@ -8,25 +8,25 @@ import type { Children } from './processes/children.js';
 export interface BenchContext {
   readonly options: Options;
   readonly children: Children;
-  /** Temporary folder of this run, removed at its end. */
+  /** This run's temporary directory, which is removed when the run finishes. */
   readonly scratch: string;
-  /** The checkout. */
+  /** The repository's root directory. */
   readonly root: string;
-  /** quorate.js that is measured. */
+  /** The path of the quorate.js to measure. */
   readonly program: string;
-  /** etcd's load generator, which also makes unary gRPC calls to Quorate; null: these can't be measured. */
+  /** The path of the Go load generator for etcd and for unary gRPC calls to Quorate, or null if it isn't available. */
   readonly etcdload: string | null;
   /** Whether the program has listeners that redirect as Redis Cluster does. */
   readonly hasMoved: boolean;
-  /** Arguments of node before the program; for profiles. */
+  /** Arguments for Node.js itself, such as profiler flags. */
   readonly nodeWords: readonly string[];
   /** A command that Quorate's nodes are run under, such as strace. */
   readonly tracer?: readonly string[];
-  /** With servers that stay up between rounds: the last rate of each row, which saves its warm-up. */
+  /** Each row's last rate, if the servers stay up between rounds. A row with a known rate skips its warm-up. */
   readonly lastRates?: Map<string, number>;
 }
 
-/** A system that runs: its processes, and the figures that prove what it did. */
+/** A running system under test. */
 export interface RunningSystem {
   readonly pids: readonly number[];
   stop(): Promise<void>;
@@ -46,7 +46,7 @@ export function say(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-/** The value of an option as a number. Throws `UsageError`. */
+/** Parses an option's value as a number. Throws `UsageError` if it is out of range. */
 export function numberOption(name: string, text: string, min: number, max: number): number {
   const value = Number(text);
   if (value >= min && value <= max) return value;

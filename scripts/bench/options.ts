@@ -4,18 +4,18 @@ export interface Options {
   readonly rounds: number;
   /** Approximately how long each row is measured. */
   readonly seconds: number;
-  /** How long a server in Node.js is under load before its first row counts. */
+  /** How long a Node.js server is warmed up before its first row is measured. */
   readonly warmSeconds: number;
   readonly keys: number;
   readonly valueBytes: number;
   readonly quick: boolean;
   readonly only: readonly string[];
-  /** Measure the rows of the table in docs/reference/benchmarks.md, and write it. */
+  /** Measure the rows for the table in docs/reference/benchmarks.md, and update the table. */
   readonly docs: boolean;
   readonly list: boolean;
-  /** Empty: none is written. */
+  /** The file for the raw results, or empty to write no file. */
   readonly jsonFile: string;
-  /** quorate.js of the build that is measured; empty: this checkout's. */
+  /** The path of the quorate.js to measure, or empty for this checkout's build. */
   readonly program: string;
 }
 
@@ -25,23 +25,26 @@ export type ParsedOptions =
 
 export const HELP = `npm run bench -- [compare] [options]
 
-Measures Quorate beside the floor, etcd, Redis and memcached, in turn, on this machine, and prints medians, spreads, ratios and CPU.
+Compares Quorate with the floor, etcd, Redis and memcached on this machine, one system at a time. Prints medians,
+ranges, ratios and CPU time.
 
-  --quick           about a minute: fewer rows, 2 rounds, 0.7 s each. Rough: good to see that nothing broke
-  --rounds N        rounds, in each of which every system has one turn (default 5)
+  --quick           a rough smoke test in about a minute: fewer rows, and 2 rounds of 0.7 s per row
+  --rounds N        number of rounds; every system runs once per round (default 5)
   --seconds N       how long each row is measured (default 3)
-  --warm-seconds N  load on a fresh server in Node.js before its first row, while V8 compiles (default 12)
-  --only WORDS      rows by system, load, shape or name, separated by commas: --only map,etcd,writes
-                    --only ycsb is YCSB's workloads A to F, on Quorate and on Redis
+  --warm-seconds N  warm-up for a new Node.js server before its first row, while V8 compiles (default 12)
+  --only WORDS      select rows by system, load, shape or name, separated by commas: --only map,etcd,writes
+                    --only ycsb runs YCSB's workloads A to F on Quorate and Redis
   --docs            measure the rows of the etcd and Redis table in docs/reference/benchmarks.md, and update it
-  --list            print the rows and end
-  --json FILE       also write everything that was measured to FILE
-  --keys N          keys that are written and read (default 100000)
-  --value-bytes N   size of a value (default 128)
-  --program FILE    quorate.js to measure, instead of this checkout's build
+  --list            list the rows and exit
+  --json FILE       also write every sample to FILE
+  --keys N          number of keys to write and read (default 100000)
+  --value-bytes N   size of each value (default 128)
+  --program FILE    the quorate.js to measure, instead of this checkout's build
 
-etcd needs Debian's etcd-server; it and grpc need golang and golang-etcd-server-dev; Redis and most loads need
-redis-tools. What is missing is named, and the rest is measured. Exit codes: 0 measured; 1 nothing was; 2 usage.`;
+Required Debian packages: etcd-server for the etcd rows, golang and golang-etcd-server-dev for the etcd and grpc rows,
+and redis-tools for Redis and most loads. If a package is missing, its rows are reported and skipped.
+
+Exit codes: 0 success; 1 nothing was measured; 2 usage error.`;
 
 export const DEFAULT_OPTIONS: Options = {
   rounds: 5,
@@ -102,6 +105,6 @@ export function parseOptions(words: readonly string[]): ParsedOptions {
   }
   const quick = given.quick ?? false;
   if (given.docs === true && (quick || given.only !== undefined))
-    return { ok: false, problem: '--docs: measures rows of its own, without --quick and --only' };
+    return { ok: false, problem: '--docs selects its own rows, so it cannot be combined with --quick or --only' };
   return { ok: true, options: { ...DEFAULT_OPTIONS, ...(quick ? QUICK : null), ...given } };
 }

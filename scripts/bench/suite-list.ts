@@ -6,12 +6,12 @@ export const DEFAULT_SUITE = 'compare';
 export const SUITES: readonly { name: string; summary: string; load(): Promise<Suite> }[] = [
   {
     name: 'compare',
-    summary: 'throughput, latency and CPU time next to the floor, etcd, Redis and memcached',
+    summary: 'throughput, latency and CPU time, compared with the floor, etcd, Redis and memcached',
     load: () => import('./suites/compare.js'),
   },
   {
     name: 'targets',
-    summary: 'only the rows that have a target, next to the floor',
+    summary: 'only the rows that have a target, compared with the floor',
     load: () => import('./suites/targets.js'),
   },
   {
@@ -36,7 +36,7 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
   },
   {
     name: 'memory',
-    summary: 'memory per key, next to a Map and Redis',
+    summary: 'memory per key, compared with a Map and Redis',
     load: () => import('./suites/memory.js'),
   },
   {

@@ -25,10 +25,10 @@ export interface PauseTarget {
 }
 
 export interface TransferPauses {
-  /** The longest around any of the transfers. */
+  /** The longest pause around any transfer. */
   readonly pauseMs: number;
   readonly medianMs: number;
-  /** The longest, and the median, of as many stretches without a transfer. */
+  /** The longest and the median pause in the same number of intervals without a transfer. */
   readonly stillMs: number;
   readonly stillMedianMs: number;
 }
@@ -93,7 +93,7 @@ function call<M extends ControlMethod>(
 
 class Probe {
   worstMs = 0;
-  /** The first write that was not acknowledged. */
+  /** The error of the first write that failed. */
   refusal: string | null = null;
   private lastMs = 0;
   private stopped = false;

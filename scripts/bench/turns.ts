@@ -49,14 +49,14 @@ export interface Round {
 
 type Measure = (row: Row) => Promise<Sample>;
 
-/** The turns in which a server in Node.js is under load. */
+/** The turns that load a Node.js server, and so need a warm-up. */
 const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'floor']);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
 const IDLE_SECONDS_MIN = 10;
 const RELED_MS_MAX = 30_000;
-/** Longer than all stretches and transfers of a round together. */
+/** Longer than all of a round's baseline intervals and transfers combined. */
 const TRANSFER_LOAD_SECONDS = 14;
 const FAILOVER_MS_MAX = 240_000;
 const NODES = 3;
@@ -117,7 +117,7 @@ export async function measureRow(
   measure: Measure,
 ): Promise<void> {
   if (!round.hasTime())
-    return round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
+    return round.results.refuse(row.id, `round ${round.number + 1} skipped: the time limit was reached`);
   try {
     cpuSecondsOf(system.pids); // detects an exited process before it can distort a figure
     const sample = await measure(row);
@@ -126,13 +126,13 @@ export async function measureRow(
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
     round.results.refuse(row.id, why);
-    round.say(`${row.id}: REFUSED, ${why}`);
+    round.say(`${row.id}: INVALID, ${why}`);
   }
 }
 
 /**
- * Runs rows without counting them, until V8 has compiled the server: at least one of each system, since each takes other paths.
- * A row that fails says so when it counts.
+ * Runs rows without recording them, until V8 has compiled the server. It runs at least one row per system, because each
+ * system uses different code paths. A failure is ignored here and reported when the row is measured.
  */
 async function warmUp(round: Round, all: readonly Row[], measure: Measure): Promise<void> {
   const { warmSeconds } = round.context.options;
@@ -227,7 +227,10 @@ export async function measurePlainRow(
   return (await drivePlain(round.context, row, port, pids)).sample;
 }
 
-/** A client that knows one address. redis-benchmark can't hold a fixed rate, so those rows use our own generator. */
+/**
+ * Runs a standalone client against one address. redis-benchmark can't send at a fixed rate, so those rows use our own
+ * generator.
+ */
 function drivePlain(
   context: BenchContext,
   row: Row,
@@ -252,7 +255,7 @@ async function idleTurn(round: Round, rows: readonly Row[], folder: string): Pro
   }
 }
 
-/** Per node. */
+/** Measures the idle CPU usage per node. */
 async function measureIdle(context: BenchContext, pids: readonly number[]): Promise<Sample> {
   const seconds = Math.max(IDLE_SECONDS_MIN, context.options.seconds);
   const before = cpuSecondsOf(pids);
@@ -274,11 +277,11 @@ async function idleClusterTurn(round: Round, rows: readonly Row[], folder: strin
   }
 }
 
-/** From the kill until the survivors lead every group, the meta group included, and serve it. */
+/** Measures the time from the kill until the surviving nodes lead and serve every group, including the meta group. */
 async function measureKilledNode(cluster: RunningQuorate): Promise<Sample> {
   const pid = cluster.pids[NODES - 1] ?? 0;
   const ledBefore = (await cluster.ledGroups()).reduce((sum, count) => sum + count, 0);
-  if (ledBefore !== IDLE_SHARDS + 1) throw new Error(`${ledBefore} groups were led before the kill`);
+  if (ledBefore !== IDLE_SHARDS + 1) throw new Error(`only ${ledBefore} groups had a leader before the kill`);
   process.kill(pid, 'SIGKILL');
   const killedAtMs = performance.now();
   let led = 0;
@@ -287,10 +290,10 @@ async function measureKilledNode(cluster: RunningQuorate): Promise<Sample> {
       led = (await cluster.ledGroups(NODES - 1)).reduce((sum, count) => sum + count, 0);
       return led === IDLE_SHARDS + 1;
     },
-    'every group is led again',
+    'every group has a leader again',
     RELED_MS_MAX,
   );
-  return figureSample(performance.now() - killedAtMs, 'ms until every group is led again', 0);
+  return figureSample(performance.now() - killedAtMs, 'ms until every group has a leader again', 0);
 }
 
 /** The load continues until the last transfer finishes. */
@@ -309,7 +312,7 @@ async function transferTurn(round: Round, rows: readonly Row[], folder: string):
         `${row.id}: median pause ${medianMs.toFixed(1)} ms; without a transfer the longest was ` +
           `${stillMs.toFixed(1)} ms, the median ${stillMedianMs.toFixed(1)} ms`,
       );
-      return figureSample(pauseMs, 'ms, the longest pause of a writer', 0);
+      return figureSample(pauseMs, 'ms, longest write pause', 0);
     });
   } finally {
     await cluster.stop();
@@ -324,12 +327,12 @@ async function failoverTurn(round: Round, rows: readonly Row[]): Promise<void> {
     const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs');
     const words = ['run', '--project', 'integration', 'test/integration/nodes/cluster.test.ts'];
     const { out } = await children.run(
-      'test of kills',
+      'failover test',
       [process.execPath, vitest, ...words],
       FAILOVER_MS_MAX,
       root,
     );
-    return figureSample(Math.max(...parseFailover(out)), 'ms, the worst of the kills', 0);
+    return figureSample(Math.max(...parseFailover(out)), 'ms in the worst case', 0);
   });
 }
 
@@ -342,7 +345,7 @@ async function clusterTurn(round: Round, rows: readonly Row[], folder: string, s
   }
 }
 
-/** A cluster of their own: a million items would change what other rows measure. */
+/** These rows get their own cluster, because a million items would affect the other rows. */
 async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const cluster = await startCluster(round.context, folder);
   try {
@@ -356,7 +359,7 @@ async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Prom
   }
 }
 
-/** The cluster's own certificates; `quorate init` and the metrics do without TLS. */
+/** Uses certificates from `quorate cert`. `quorate init` and the metrics requests don't use TLS. */
 async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const { context } = round;
   for (const words of [['ca'], ['node', '127.0.0.1']]) {
@@ -374,7 +377,10 @@ async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Prom
   }
 }
 
-/** The clients are the user `default`. Only the last of its patterns fits their keys, and they never reach its quotas. */
+/**
+ * The clients connect as the `default` user. Only its last key pattern matches their keys, and they never reach its
+ * quotas.
+ */
 function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
   return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, folder);
@@ -404,7 +410,7 @@ async function turnAfter(
   }
 }
 
-/** Each client sends its keys to their leader. `ca`: empty without TLS. */
+/** Each client sends its commands to the leader for their keys. `ca` is empty if TLS is off. */
 async function measureSpread(
   round: Round,
   rows: readonly Row[],
@@ -420,7 +426,7 @@ async function measureSpread(
   await measureRows(round, rows, cluster, async (row) => (await driveResp(context, row, target)).sample);
 }
 
-/** The rows of a running cluster of three nodes. */
+/** Measures rows on a running three-node cluster. */
 export async function measureCluster(
   round: Round,
   rows: readonly Row[],
@@ -436,7 +442,7 @@ export async function measureCluster(
     });
   }
   if (context.hasMoved && rows.some((row) => row.system === 'map' && row.load === 'reads')) {
-    // redis-benchmark names its keys by itself and at random: three times as many writes reach 95 % of them.
+    // redis-benchmark picks its keys at random, so it takes three writes per key to cover 95 % of the keys.
     await runRedisBenchmark(context, mapTarget(context, cluster), 'SET', 48, 64, 3 * keys);
   }
   await measureRows(round, rows, cluster, (row) => measureClusterRow(round, row, cluster));
@@ -467,7 +473,7 @@ async function driveClusterRow(
   const { pids } = cluster;
   const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
-  // Where a leader moved meanwhile, the node that led before passes the command on.
+  // If leadership moves during the run, the previous leader forwards the commands.
   const spread: RespTarget = {
     addresses: addressesOf(cluster.forwardPorts.slice(0, 1)),
     slotMap: true,
@@ -495,7 +501,7 @@ async function driveClusterRow(
     case 'sdk':
       return driveSdk(context, row, pids, addressesOf(cluster.grpcPorts));
     default:
-      throw new Error(`nobody drives ${row.system}`);
+      throw new Error(`there is no load generator for ${row.system}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Judges the output of `npm audit --json`. Its exit code can't be used: it is the same for a vulnerability and for a
- * registry that offers no audits, as many mirrors don't.
+ * Evaluates the output of `npm audit --json`. The exit code isn't enough, because it is the same for a vulnerability
+ * and for a registry that doesn't support audits, like many mirrors.
  */
 export interface AuditVerdict {
   readonly outcome: 'ok' | 'FAILED' | 'SKIPPED';
@@ -19,13 +19,13 @@ export function judgeAudit(output: string): AuditVerdict {
     const found = Object.entries(vulnerabilities).map(([name, { severity }]) => `${name} (${severity})`);
     return found.length === 0
       ? { outcome: 'ok', text: 'no shipped package has a known vulnerability' }
-      : { outcome: 'FAILED', text: `${found.join(', ')}; \`npm audit --omit dev\` says what to update` };
+      : { outcome: 'FAILED', text: `${found.join(', ')}; \`npm audit --omit dev\` shows what to update` };
   }
   return message === undefined
-    ? { outcome: 'FAILED', text: `npm audit gave no report: ${output.trim() || 'it printed nothing'}` }
+    ? { outcome: 'FAILED', text: `npm audit returned no report: ${output.trim() || 'it printed nothing'}` }
     : {
         outcome: 'SKIPPED',
-        text: `vulnerabilities were NOT checked, because the registry gave no audit (${message})`,
+        text: `vulnerabilities were NOT checked, because the registry returned no audit (${message})`,
       };
 }
 

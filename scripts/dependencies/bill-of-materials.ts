@@ -1,6 +1,6 @@
 /**
- * Lists the software that a release contains, in the format CycloneDX 1.5. Unlike that of `npm sbom`, the list has no
- * date, so the same sources give the same bytes.
+ * Lists the software in a release, in CycloneDX 1.5 format. Unlike the output of `npm sbom`, the list has no date, so
+ * it is reproducible.
  */
 import { packagesOf, type LockedPackage, type LockFile } from './locked-packages.js';
 

@@ -6,19 +6,19 @@ import { spawnSync } from 'node:child_process';
 import { Command } from 'commander';
 
 import { judgeAudit } from './audit.js';
-import { licenceProblems } from './licences.js';
+import { licenceProblems } from './licenses.js';
 import { packagesOf, readLockFile } from './locked-packages.js';
 
 const { requireAudit } = new Command('npm run check:dependencies --')
-  .description('check the licences of all packages, and known vulnerabilities of the shipped ones')
-  .option('--require-audit', 'fail if the registry gives no audit', false)
+  .description('check the licenses of all packages, and check the shipped packages for known vulnerabilities')
+  .option('--require-audit', 'fail if the registry does not support audits', false)
   .parse()
   .opts<{ requireAudit: boolean }>();
 
 const packages = packagesOf(readLockFile());
 const problems = licenceProblems(packages);
-for (const problem of problems) console.log(`FAILED licences: ${problem}`);
-if (problems.length === 0) console.log(`ok licences: all ${packages.length} packages have an allowed one`);
+for (const problem of problems) console.log(`FAILED licenses: ${problem}`);
+if (problems.length === 0) console.log(`ok licenses: all ${packages.length} packages have an allowed license`);
 
 const words = ['audit', '--omit', 'dev', '--json', '--fetch-timeout', '20000'];
 const { stdout, error } = spawnSync('npm', words, { encoding: 'utf8' });

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 
 interface LockEntry {
-  /** Only for the project itself, and for a package that is installed under another name. */
+  /** Set only for the project itself, and for a package that is installed under an alias. */
   readonly name?: string;
   readonly version: string;
   readonly license?: string;
@@ -13,7 +13,7 @@ interface LockEntry {
 export interface LockFile {
   readonly name: string;
   readonly version: string;
-  /** By folder; the empty name is the project. */
+  /** Keyed by directory. The empty key is the project itself. */
   readonly packages: Readonly<Record<string, LockEntry>>;
 }
 

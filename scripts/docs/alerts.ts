@@ -9,7 +9,7 @@ export interface Alert {
   /** `page` needs immediate attention, and `ticket` can wait for working hours. */
   readonly severity: 'page' | 'ticket';
   readonly means: string;
-  /** A template that is added to the summary, to identify what the alert is about. */
+  /** A template that is appended to the summary to identify the affected object. */
   readonly subject?: string;
   readonly todo: string;
 }

@@ -1,4 +1,4 @@
-/** `docs/reference/commands.md`, made from the command registry. */
+/** Generates `docs/reference/commands.md` from the command registry. */
 import { COMMAND_TABLE } from '../../src/api/resp/commands/command-table.js';
 import { table } from './table.js';
 

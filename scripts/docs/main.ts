@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { MADE_FILES } from './made-files.js';
+import { MADE_FILES } from './generated-files.js';
 
 const root = path.resolve(import.meta.dirname, '..', '..');
 for (const [file, make] of Object.entries(MADE_FILES)) {

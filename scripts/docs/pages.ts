@@ -14,7 +14,7 @@ const CODE_BLOCK = /^ *```[^]*?^ *```/gm;
 const LINK = /\[((?:[^[\]]|\[[^\]]*\])*)\]\(([^)\s]+)\)/g;
 const EXTERNAL = /^[a-z]+:/;
 
-/** The paths of all pages, from `root`. */
+/** Returns the paths of all pages, relative to `root`. */
 export function listPages(root: string): string[] {
   const nested = ['docs', 'examples', 'packages', 'proto', 'deploy'].flatMap((directory) =>
     readdirSync(path.join(root, directory), { recursive: true, encoding: 'utf8' }).map(

@@ -1,11 +1,11 @@
 /**
- * `npm run build:packages`: builds from dist/src what only users of the packages need. `npm pack` runs it, and `npm run build`
+ * `npm run build:packages`: builds the files that only the npm packages need, from dist/src. `npm pack` runs it, but `npm run build`
  * does not.
  *
- *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries joined in
+ *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries bundled
  *   dist/cjs               all entries of the package `quorate` as CommonJS, for Jest and other loaders that can't require ES modules
  *
- * Each of the two has the types that its entries reach. The libraries that packages/client/package.json names are not joined in.
+ * Each directory includes the types that its entries need. The libraries listed in packages/client/package.json are not bundled.
  */
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
@@ -13,7 +13,7 @@ import path from 'node:path';
 import { build } from 'esbuild';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
-import { APART, licencesOf, root } from './joining.mjs';
+import { APART, licencesOf, root } from './bundling.mjs';
 
 const modules = path.join(root, 'dist', 'src');
 const clientFolder = path.join(root, 'packages', 'client');
@@ -23,7 +23,7 @@ const clientApart = Object.keys({ ...manifest.dependencies, ...manifest.peerDepe
 const ENDINGS = { cjs: '.js', esm: '.mjs' };
 const isIn = (packages, name) => packages.some((each) => name === each || name.startsWith(`${each}/`));
 
-/** An entry that imports another one loads that one's file. */
+/** Makes an entry point that imports another entry point load that file instead of bundling a copy. */
 function sharedEntries(entries, format) {
   const names = new Map(
     Object.entries(entries).map(([name, file]) => [path.join(modules, `${file}.js`), name]),
@@ -40,8 +40,8 @@ function sharedEntries(entries, format) {
 }
 
 /**
- * Turns `require('node:net')` of a joined library into an import. The other way, `createRequire(import.meta.url)`, fails when an
- * application's bundler makes CommonJS of the module.
+ * Turns a bundled library's `require('node:net')` into an import. The alternative, `createRequire(import.meta.url)`,
+ * fails when an application's bundler converts the module to CommonJS.
  */
 const importedBuiltins = {
   name: 'imported builtins',
@@ -57,7 +57,10 @@ const importedBuiltins = {
   },
 };
 
-/** grpc-js loads it only to serve channelz and to read load reports. The client does neither, and it would bring protobufjs. */
+/**
+ * grpc-js loads proto-loader only to serve channelz and to read load reports. The client does neither, and proto-loader
+ * would pull in protobufjs.
+ */
 const withoutProtoLoader = {
   name: 'without proto-loader',
   setup({ onResolve, onLoad }) {
@@ -66,12 +69,12 @@ const withoutProtoLoader = {
       namespace: 'left-out',
     }));
     onLoad({ filter: /^/, namespace: 'left-out' }, ({ path: name }) => ({
-      contents: `throw new Error('${name} is no part of ${manifest.name}');`,
+      contents: `throw new Error('${name} is not included in ${manifest.name}');`,
     }));
   },
 };
 
-/** Returns the files that were joined. */
+/** Bundles the entry points, and returns their source files. */
 async function join(entries, folder, format, { plugins = [], ...options }) {
   const { metafile } = await build({
     absWorkingDir: root,
@@ -94,7 +97,10 @@ async function join(entries, folder, format, { plugins = [], ...options }) {
   return Object.keys(metafile.inputs);
 }
 
-/** Copies the types that a file reaches. Throws if they need a package that users don't get. */
+/**
+ * Copies a file's type declarations and everything that they import. Throws if they need a package that users don't
+ * get.
+ */
 function copyTypes(file, folder, copied) {
   if (copied.has(file)) return;
   copied.add(file);
@@ -106,13 +112,16 @@ function copyTypes(file, folder, copied) {
       copyTypes(path.join(path.dirname(file), imported.replace(/\.js$/, '')), folder, copied);
     else if (!isBuiltin(imported) && !isIn(clientApart, imported)) {
       throw new Error(
-        `the public types in src/${file}.ts need ${imported}: do without it, or name it in packages/client/package.json`,
+        `the public types in src/${file}.ts need ${imported}: remove the import, or add the package to packages/client/package.json`,
       );
     }
   }
 }
 
-/** There is one set of types, as CommonJS, which ES modules can import too. So a class is the same type in both. */
+/**
+ * There is only one set of declarations, in CommonJS form, which ES modules can import too. So a class has the same
+ * type in both formats.
+ */
 function writeTypes(entries, folder, endings) {
   const copied = new Set();
   for (const [name, file] of Object.entries(entries)) {

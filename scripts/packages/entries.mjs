@@ -1,6 +1,7 @@
 /**
- * The entries of the two packages, each with its file below src/. To add one, add a line: the builds and both package.json files
- * need no change. An entry takes the SDK from `sdk.ts`, so that it shares the SDK's code and gets no copy of its own.
+ * The entry points of the two packages, each with its file under src/. To add an entry point, add a line here; the
+ * builds and the package.json files need no change. An entry point must import the SDK from `sdk.ts`, so that it shares
+ * the SDK's code instead of bundling a copy.
  */
 
 /** `quorate/NAME` and `@quorate/client/NAME`. `client` is also `@quorate/client` itself. */

@@ -13,8 +13,9 @@ export interface Target {
   readonly output: string;
   readonly sources: readonly string[];
   /**
-   * `data`: enums are numbers, unknown values pass through, and encoding an integer out of range is a bug. `control`: enums are
-   * strings, and integers are rounded and clamped, so that one odd figure doesn't cost the whole response.
+   * With `data`, enums are numbers, unknown values pass through, and encoding an out-of-range integer is a bug. With
+   * `control`, enums are strings, and integers are rounded and clamped, so that one bad number doesn't fail the whole
+   * response.
    */
   readonly style: 'data' | 'control';
   /** Also describes each message's JSON form, for the HTTP API. */
@@ -109,7 +110,8 @@ function load(sources: readonly string[]): ReflectionObject[] {
     ];
     return walk(root);
   };
-  // The parser keeps one comment per definition: the documentation is above a field, and the tags are after it.
+  // The parser keeps only one comment per definition, so parse twice: once for the documentation above a field, and
+  // once for the tags after it.
   const tagged = parse(true);
   return parse(false).map((object, i) => {
     const twin = tagged[i] as ReflectionObject;
@@ -146,7 +148,7 @@ function objectOf(entries: readonly (readonly [string, unknown])[]): string {
     : `{ ${entries.map(([key, value]) => `${key}: ${String(value)}`).join(', ')} }`;
 }
 
-/** The values in camel case, without their prefix. */
+/** Returns the enum's values, with their names in camel case and without the prefix. */
 function wordsOf(type: Enum): [string, number][] {
   return Object.entries(type.values).map(([name, number]) => {
     const plain = name.replace(`${upperSnake(type.name)}_`, '').toLowerCase();
@@ -257,7 +259,10 @@ function messageCode(type: Type, target: Target): string[] {
   ];
 }
 
-/** The decoders have no depth limit of their own: a message can't nest deeper than its definition. */
+/**
+ * The decoders have no depth limit. They rely on this check, which keeps a message from nesting deeper than its
+ * definition.
+ */
 function assertNotRecursive(type: Type, outer: readonly Type[]): void {
   assert(!outer.includes(type), `${type.name} contains itself`);
   for (const { resolvedType } of type.fieldsArray) {
@@ -278,7 +283,7 @@ function mapEntryOf(field: Field): Type {
   return entry;
 }
 
-/** A field with the keyword `optional` tells zero from unset. */
+/** Whether the field has the `optional` keyword, which distinguishes zero from unset. */
 function hasPresence(field: Field): boolean {
   return field.options?.['proto3_optional'] === true;
 }

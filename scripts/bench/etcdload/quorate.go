@@ -1,5 +1,5 @@
-// Unary calls of Quorate through grpc-go, the library below etcd's client. The two requests are so
-// simple that they are written by hand, which spares the benchmark a compiler for protos.
+// Makes unary calls to Quorate with grpc-go, the library that etcd's client uses. The two requests are
+// simple enough to encode by hand, so the benchmark doesn't need a protobuf compiler.
 package main
 
 import (
@@ -16,7 +16,7 @@ const (
 	valueField = 3
 )
 
-// quorateCall connects, and returns the function that makes one call of the mode.
+// quorateCall connects, and returns a function that makes one call in the given mode.
 func quorateCall(address, mode, value string) func(key string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -39,7 +39,7 @@ func appendField(message []byte, field protowire.Number, text string) []byte {
 	return protowire.AppendString(protowire.AppendTag(message, field, protowire.BytesType), text)
 }
 
-// bytesCodec passes messages that are encoded already.
+// bytesCodec passes through messages that are already encoded.
 type bytesCodec struct{}
 
 func (bytesCodec) Name() string { return "proto" }

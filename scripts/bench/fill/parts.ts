@@ -1,4 +1,4 @@
-/** The parts of the suite `fill`. Each starts its own servers and returns its figures. */
+/** The parts of the `fill` suite. Each part starts its own servers and returns its results. */
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, realpathSync } from 'node:fs';
 import net from 'node:net';
@@ -26,14 +26,14 @@ export interface Fill {
 const SHARDS = 16;
 const SMALL_KEYS = 100_000;
 const MEMORY_KEYS = 1_000_000;
-/** The load on the small cluster gets this long to warm up, and as long again to be measured. A short fill gets less. */
+/** The length of both the warm-up and the measurement on the small cluster. A short fill uses less time. */
 const SMALL_SECONDS_MAX = 8;
 const LONG_STALL_MS = 10;
 const STEP_MS_MAX = 1_800_000;
-/** Redis' defaults. Like Quorate, it then restarts from a snapshot and the log behind it. */
+/** Redis' default settings. Like Quorate, Redis then restarts from a snapshot and the log that follows it. */
 const REDIS_REWRITES = ['--appendfsync', 'everysec', '--auto-aof-rewrite-percentage', '100'];
 
-/** Write amplification, over the whole life of all nodes. */
+/** Measures write amplification over the lifetime of all nodes. */
 export async function countWrites(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
   if (!hasTool('strace')) throw new Error('strace is not installed (Debian: strace)');
   const traces = path.join(folder, 'traces');
@@ -70,7 +70,7 @@ export async function countWrites(context: BenchContext, fill: Fill, folder: str
   if (!(logBytes >= fill.nodes * fill.keys * fill.valueBytes))
     throw new Error('the log is smaller than the values that were written');
   if (bytes.journal === 0 || bytes.levelLogs === 0 || counts.logBytes < logBytes)
-    throw new Error('the trace lacks writes of the log');
+    throw new Error('the trace is missing log writes');
   return {
     'fill.written': counts.logBytes / logBytes,
     'fill.compacted': counts.compactedBytes / logBytes,
@@ -78,7 +78,7 @@ export async function countWrites(context: BenchContext, fill: Fill, folder: str
   };
 }
 
-/** The rate of the fill, and the CPU time of a restart after it. */
+/** Measures the fill's write rate, and the CPU time of a restart afterward. */
 export async function timeFill(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
   const cluster = await start(context, fill, folder);
   const port = cluster.forwardPorts[0] as number;
@@ -104,7 +104,7 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
     await cluster.stop();
   }
   if (!hasTool(REDIS_PROGRAM)) {
-    say('left out: the restart of Redis, which is not installed (Debian: redis-tools)');
+    say('skipping the Redis restart: Redis is not installed (Debian: redis-tools)');
     return figures;
   }
   const redisSeconds = await inFolder(context, (own) => timeRedisRestart(context, fill, own));
@@ -112,7 +112,7 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
   return { ...figures, 'restart.redis-cpu': redisSeconds, 'restart.cpu/redis': share };
 }
 
-/** How long the event loops of the nodes are held during the fill, in CPU time. That includes the work for clients. */
+/** Measures how long the nodes' event loops are blocked during the fill, in CPU time. This includes serving clients. */
 export async function measureStalls(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
   const probe = new URL('stall-probe.mjs', import.meta.url).href;
   const cluster = await start(
@@ -183,7 +183,7 @@ async function writeAllKeys(
   return result;
 }
 
-/** A plain client: 64 connections to one address, with 16 commands in flight on each. */
+/** Runs a standalone Redis load: 64 connections to one address, each with 16 commands in flight. */
 async function runLoad(
   context: BenchContext,
   { valueBytes }: Fill,
@@ -203,10 +203,10 @@ async function runLoad(
 async function untilAllKeys({ keys }: Fill, port: number): Promise<void> {
   let reply = '';
   await until(async () => (reply = await ask(port, 'DBSIZE')).startsWith(':'), 'DBSIZE works', STEP_MS_MAX);
-  if (reply !== `:${keys}\r\n`) throw new Error(`${reply.slice(1).trim()} of ${keys} keys are there`);
+  if (reply !== `:${keys}\r\n`) throw new Error(`found only ${reply.slice(1).trim()} of ${keys} keys`);
 }
 
-/** For a reply that fits into one packet. */
+/** Sends a command and returns its reply, which must fit in one packet. */
 async function ask(port: number, command: string): Promise<string> {
   const socket = net.connect(port, '127.0.0.1');
   socket.write(`${command}\r\n`);

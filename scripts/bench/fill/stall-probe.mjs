@@ -1,7 +1,8 @@
 /**
- * Loaded into a node with `--import`. It records how much CPU time the event loop uses between two firings of a 1 ms timer, which
- * can be late by one turn of the loop. Unlike the node's own metric of the delay, this leaves out the time spent waiting for a core.
- * Each line of the file `stalls-PID` in the working directory has the time and the length of a stall, both in milliseconds.
+ * Loaded into a node with `--import`. It records how much CPU time the event loop uses between two firings of a 1 ms
+ * timer, which can be late by one loop iteration. Unlike the node's own delay metric, this excludes time spent waiting
+ * for a core. Each line of the file `stalls-PID` in the working directory has a stall's timestamp and duration, both in
+ * milliseconds.
  */
 import { openSync, readSync, writeSync } from 'node:fs';
 
@@ -12,7 +13,7 @@ const schedstat = openSync('/proc/thread-self/schedstat', 'r');
 const text = Buffer.alloc(128);
 
 function threadCpuMs() {
-  process.cpuUsage(); // makes the kernel update the figure, which is otherwise as old as the last tick
+  process.cpuUsage(); // makes the kernel update the counter, which otherwise changes only once per tick
   const length = readSync(schedstat, text, 0, text.length, 0);
   return Number.parseInt(text.toString('latin1', 0, length), 10) / 1e6;
 }

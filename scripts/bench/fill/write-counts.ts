@@ -1,6 +1,6 @@
 /**
- * The bytes that a node writes, by kind of file, from a trace of its system calls. A trace also covers the files that are
- * deleted during the run, which most of LevelDB's are.
+ * Counts the bytes that a node writes to each kind of file, from a trace of its system calls. A trace also covers files
+ * that are deleted during the run, as most of LevelDB's files are.
  */
 import { createReadStream, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -18,10 +18,13 @@ const KINDS = [
 type Kind = (typeof KINDS)[number][0] | 'otherFiles';
 
 const CALL = /^p?write(?:64|v2?)?\(\d+<(\/.*?)>(?:\(deleted\))?, (.*)\) += (\d+)$/;
-/** What LevelDB writes to its file LOG after it has flushed a write buffer. */
+/** The message that LevelDB writes to its LOG file after flushing a write buffer. */
 const FLUSH = /Level-0 table #\d+: (\d+) bytes/;
 
-/** The command to put before a node's. It keeps the node's process id, and writes a file for each thread into `folder`. */
+/**
+ * The prefix for a node's command line. It preserves the node's process id, and writes one trace file per thread to
+ * `folder`.
+ */
 export function traceCommand(folder: string): string[] {
   // prettier-ignore
   return ['strace', '-D', '-ff', '--seccomp-bpf', '-qq', '-y', '-s', '100', '-e', 'verbose=none', '-e', 'signal=none',
@@ -52,7 +55,7 @@ export class WriteCounts {
     return this.logBytes + this.bytes.allocation + this.bytes.otherFiles;
   }
 
-  /** Tables that no flush accounts for. If LevelDB's messages change, this errs on the high side. */
+  /** The table bytes that weren't written by a flush. If LevelDB's messages change, this errs on the high side. */
   get compactedBytes(): number {
     return this.bytes.tables - this.flushedBytes;
   }
@@ -73,7 +76,9 @@ export class WriteCounts {
   }
 }
 
-/** The bytes of page cache that these processes have dirtied. The kernel counts a whole folio for a write to a part of it. */
+/**
+ * The bytes of page cache that these processes have dirtied. The kernel counts a whole folio even for a partial write.
+ */
 export function kernelWriteBytesOf(pids: readonly number[]): number {
   const of = (pid: number): number =>
     Number(/^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);

@@ -6,7 +6,7 @@ import { say, UsageError, type BenchContext } from '../bench-context.js';
 
 const STEP_MS_MAX = 600_000;
 
-/** Returns the path of its quorate.js. Throws `UsageError` if git doesn't know the commit. */
+/** Returns the path of that commit's quorate.js. Throws `UsageError` if the commit doesn't exist. */
 export async function buildCommit(
   { children, root, scratch }: BenchContext,
   commit: string,
@@ -21,7 +21,7 @@ export async function buildCommit(
     '--end-of-options',
     `${commit}^{commit}`,
   ).catch(() => {
-    throw new UsageError(`--base: git knows no commit "${commit}" here`);
+    throw new UsageError(`--base: commit "${commit}" was not found in this repository`);
   });
   say(`building the base, ${await run(root, 'git', 'log', '-1', '--format=%h of %as', hash)}`);
   const folder = path.join(scratch, 'base');

@@ -1,25 +1,28 @@
-/** Whether this checkout is slower than its base, from the samples of both. Pure. */
+/** Decides whether this checkout is slower than the base commit, by comparing their samples. Pure. */
 import { align, perOperationUs } from '../results/report.js';
 import type { Results, Sample } from '../results/samples.js';
 import { ratioOf, type Spread } from '../results/statistics.js';
 
 export interface Bounds {
-  /** The servers' processor time for a command may be this many times that of the base. */
+  /** The highest allowed server CPU time per command, relative to the base. */
   readonly cpuRatioMax: number;
-  /** Commands a second must be at least this share of the base's. It finds waiting, which takes no processor time. */
+  /** The lowest allowed throughput, relative to the base. This detects added waiting, which uses no CPU time. */
   readonly rateRatioMin: number;
 }
 
 export interface RowVerdict {
   readonly row: string;
-  /** Ratios of this checkout to the base within rounds; null if no round has both. */
+  /** The per-round ratios of this checkout to the base, or null if no round measured both. */
   readonly cpu: Spread | null;
   readonly rate: Spread | null;
-  /** Null: the row has passed. */
+  /** Why the row failed, or null if it passed. */
   readonly problem: string | null;
 }
 
-/** The median of the ratios decides, so a disturbed round doesn't. A row that wasn't measured in most rounds fails. */
+/**
+ * Uses the median ratio, so one noisy round doesn't change the result. A row fails unless it was measured in most
+ * rounds.
+ */
 export function judgeRow(
   row: string,
   ours: Results,
@@ -36,7 +39,7 @@ export function judgeRow(
     const why = [...ours.whyNot(row), ...base.whyNot(row).map((text) => `the base: ${text}`)];
     problem = [`measured in ${cpu?.count ?? 0} of ${rounds} rounds`, ...why].join('; ');
   } else if (cpu.median > bounds.cpuRatioMax)
-    problem = `more than ${bounds.cpuRatioMax} x the processor time`;
+    problem = `more than ${bounds.cpuRatioMax} x the CPU time`;
   else if (rate.median < bounds.rateRatioMin) problem = `less than ${bounds.rateRatioMin} x the rate`;
   return { row, cpu, rate, problem };
 }
@@ -51,7 +54,7 @@ export function describeVerdicts(verdicts: readonly RowVerdict[]): string {
       ? ''
       : `${ratio.median.toFixed(2)} x (${ratio.low.toFixed(2)} to ${ratio.high.toFixed(2)})`;
   return align([
-    ['row', 'processor time', 'rate', 'verdict'],
+    ['row', 'CPU time', 'rate', 'verdict'],
     ...verdicts.map(({ row, cpu, rate, problem }) => [
       row,
       cell(cpu),

@@ -57,7 +57,7 @@ export class CheckedLoad {
     this.over = this.run();
   }
 
-  /** Resets the figures for the next measurement interval. */
+  /** Resets the statistics for the next measurement interval. */
   clear(): void {
     this.latencies.clear();
     this.writeLatencies.clear();
@@ -120,7 +120,7 @@ export class CheckedLoad {
     const most = least + counter.unknown;
     if (answer < least || answer > most)
       this.violations.push(
-        `${counter.key}: ${isRead ? 'read' : 'INCR gave'} ${answer}, expected ${least} to ${most}`,
+        `${counter.key}: ${isRead ? 'read' : 'INCR returned'} ${answer}, expected ${least} to ${most}`,
       );
     counter.unknown -= Math.min(counter.unknown, Math.max(0, answer - least));
     counter.told = Math.max(counter.told, answer);

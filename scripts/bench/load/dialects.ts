@@ -1,6 +1,6 @@
 /**
- * Reads and writes in the protocols of Redis and memcached, for a generator with one request open on a connection. Every key
- * exists and all values are the same, so the length of a reply is known in advance. Pure.
+ * Encodes reads and writes for Redis and memcached, for a generator with one request in flight per connection. Every
+ * key exists and all values are the same, so a reply's length is known in advance. Pure.
  */
 import { keyName } from './random.js';
 
@@ -10,10 +10,13 @@ export interface Request {
 }
 
 export interface Dialect {
-  /** Reads `count` keys from the number `first` on. */
+  /** Reads `count` consecutive keys, starting at key number `first`. */
   read(first: number, count: number): Request;
   write(key: number): Request;
-  /** Given the last bytes of a reply that is shorter than expected: the error or miss that they show, or null if more will come. */
+  /**
+   * Inspects the last chunk of a reply that is shorter than expected. Returns the error or miss in it, or null if more
+   * data will follow.
+   */
   problemIn(chunk: Buffer): string | null;
 }
 
@@ -35,7 +38,7 @@ export function respDialect(valueBytes: number): Dialect {
       text: `*3\r\n$3\r\nSET\r\n${bulk(keyName(key))}${value}`,
       replyBytes: '+OK\r\n'.length,
     }),
-    // Only an error and a missing value have a minus.
+    // Only errors and nil replies contain a minus sign.
     problemIn: (chunk) =>
       chunk.includes('-') ? chunk.toString('latin1', chunk.indexOf('-')).slice(0, 200) : null,
   };

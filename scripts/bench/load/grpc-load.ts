@@ -1,4 +1,7 @@
-/** Unary gRPC load in a process of its own: what any gRPC client made from the protos can do. No map, no batching. */
+/**
+ * A unary gRPC load generator that runs in its own process. Like any client generated from the protos, it uses no shard
+ * map and no batching.
+ */
 import { credentials, loadPackageDefinition } from '@grpc/grpc-js';
 import type { Client, GrpcObject, ServiceClientConstructor, ServiceError } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
@@ -9,7 +12,7 @@ import { Dice, keyName } from './random.js';
 
 export interface GrpcLoadConfig extends Timing {
   readonly protoFile: string;
-  /** Clients are spread over them, a channel each. */
+  /** Clients are spread over these addresses, with one channel per address. */
   readonly addresses: readonly string[];
   readonly mode: 'writes' | 'reads';
   readonly clients: number;

@@ -1,10 +1,10 @@
-/** The longest requests that a client can send, of each kind. All of their keys are in one shard. */
+/** The longest-running request of each kind that a client can send. All of their keys are in one shard. */
 
 export type Command = readonly (string | number)[];
 
 export interface LongRequest {
   readonly name: string;
-  /** Sent and answered before the measurement. */
+  /** Setup commands that finish before the measurement starts. */
   readonly before?: () => Iterable<Command>;
   readonly commands: () => readonly Command[];
 }

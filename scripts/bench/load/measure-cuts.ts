@@ -20,7 +20,7 @@ const VALUE = 'x'.repeat(128);
 const WARM_MS = 8_000;
 const BACKUP_MS_MAX = 300_000;
 
-/** Prints the figures, and returns the errors that the client got. */
+/** Prints the results, and returns the errors that the client received. */
 export async function measureCuts(
   { children, program, scratch }: BenchContext,
   { forwardPorts, grpcPorts }: RunningQuorate,
@@ -62,7 +62,7 @@ export async function measureCuts(
     const pauses = pausesMs();
     const longestMs = Math.max(...pauses);
     say(
-      `${pauses.length} cuts: leaders paused writes for ${median(pauses)} ms in the median, and ${longestMs} ms at most ` +
+      `${pauses.length} cuts: the median write pause was ${median(pauses)} ms, and the longest was ${longestMs} ms` +
         `(goal: at most ${PAUSE_MS_GOAL}, ${longestMs <= PAUSE_MS_GOAL ? 'met' : 'MISSED'})`,
     );
   } finally {

@@ -1,4 +1,7 @@
-/** Measures one long request: how long it takes, how long the nodes don't answer meanwhile, and whether it causes elections. */
+/**
+ * Measures one long request: how long it takes, how long it keeps the nodes from responding, and whether it causes
+ * elections.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 
@@ -24,7 +27,7 @@ export async function measureLong(
   }
   await sleep(2000);
   const electionsBefore = electionsOf(await cluster.metrics());
-  // Encoded first, so that this process doesn't delay its own PINGs.
+  // Encode the request before the PINGs start, so that this process doesn't delay them.
   const answered = send(client, commands());
   const beganMs = performance.now();
   let isOver = false;

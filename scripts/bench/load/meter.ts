@@ -50,7 +50,7 @@ export class Meter {
 
   constructor(private readonly timing: Timing) {}
 
-  /** Opens and closes the window by the clock; resolves when it is closed. */
+  /** Opens the measurement window after the warm-up, and resolves once the window has closed. */
   run(): Promise<void> {
     const { warmSeconds, seconds } = this.timing;
     return new Promise((resolve) => {
@@ -98,7 +98,7 @@ export class Meter {
     };
   }
 
-  /** After the last answer. */
+  /** Prints the result. Call this after the last reply. */
   print(): void {
     process.stdout.write(`${JSON.stringify(this.finish())}\n`);
   }
@@ -111,7 +111,7 @@ export class Meter {
   }
 }
 
-/** The generator's configuration: JSON as its only argument. */
+/** Reads the generator's configuration from its only argument, which is JSON. */
 export function readConfig<T>(): T {
   return JSON.parse(process.argv[2] ?? 'null') as T;
 }

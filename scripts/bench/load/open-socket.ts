@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import net from 'node:net';
 import tls from 'node:tls';
 
-/** `caFile`: the CA of the server's certificate; empty: without TLS. */
+/** `caFile` is the CA that signed the server's certificate, or empty to connect without TLS. */
 export function openSocket(address: string, caFile: string): net.Socket {
   const colon = address.lastIndexOf(':');
   const to = { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };

@@ -1,4 +1,4 @@
-/** Cheap repeatable numbers for load generators: xorshift, one stream per seed. */
+/** Fast, repeatable random numbers for load generators. It uses xorshift, with one stream per seed. */
 export class Dice {
   private state: number;
 
@@ -6,7 +6,7 @@ export class Dice {
     this.state = Math.imul(seed + 1, 0x9e3779b1) | 1;
   }
 
-  /** From 0 to `count` - 1. */
+  /** Returns an integer from 0 to `count` - 1. */
   below(count: number): number {
     this.state ^= this.state << 13;
     this.state ^= this.state >>> 17;
@@ -15,7 +15,7 @@ export class Dice {
   }
 }
 
-/** `key:` and 12 digits, as redis-benchmark and the etcd generator name theirs. */
+/** Returns `key:` followed by 12 digits, the format that redis-benchmark and the etcd generator use. */
 export function keyName(number: number): string {
   return `key:${String(number).padStart(12, '0')}`;
 }

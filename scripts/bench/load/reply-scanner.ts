@@ -1,6 +1,6 @@
 /**
- * Counts RESP replies in a stream of bytes without building them: a load generator wants to know that a reply came and
- * whether it was an error, and nothing else. Takes the replies of RESP2 in any split. An array counts as one reply.
+ * Counts RESP2 replies in a byte stream without decoding them, because a load generator only needs to know that a reply
+ * arrived and whether it was an error. The input may be split anywhere. An array counts as one reply.
  */
 
 const CR = 13;
@@ -13,18 +13,21 @@ const STAR = 42;
 const ZERO = 48;
 
 export interface ReplyHandler {
-  /** `error` holds the text of an error reply, or of the first error in an array, and may be cut; null for every other reply. */
+  /**
+   * `error` is the text of an error reply or of an array's first error, possibly truncated. It is null for any other
+   * reply.
+   */
   (error: string | null): void;
 }
 
 const ERROR_CHARS_MAX = 200;
 
 export class ReplyScanner {
-  /** Kind byte of the reply whose first line is being read; 0 between replies. */
+  /** The type byte of the reply whose first line is being read, or 0 between replies. */
   private kind = 0;
-  /** Bytes of a bulk string and its line end that are still to be skipped. */
+  /** The bytes that remain to be skipped in a bulk string, including its CRLF. */
   private toSkip = 0;
-  /** Values that are missing from the reply; an array's header adds its elements. */
+  /** The number of values still missing from the reply. An array's header adds its element count. */
   private missing = 1;
   private error: string | null = null;
   private length = 0;

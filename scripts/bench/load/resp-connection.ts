@@ -1,4 +1,4 @@
-/** One connection of the RESP load generator: makes commands for the keys of its node, and times their answers in order. */
+/** One connection of the RESP load generator. It sends commands for its node's keys and times their replies. */
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
@@ -10,7 +10,10 @@ import { ReplyScanner } from './reply-scanner.js';
 
 const KEY_BYTES = keyName(0).length;
 
-/** A limiter with a fixed window: 0 while a client is within its limit, else how long it has to wait. */
+/**
+ * A fixed-window rate limiter. It returns 0 while a client is within its limit, and otherwise how long the client has
+ * to wait.
+ */
 export const LIMITER = `local hits = redis.call('INCR', KEYS[1])
 if hits == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
 if hits > 100 then return redis.call('PTTL', KEYS[1]) end
@@ -43,7 +46,7 @@ export async function loadLimiter(address: string, caFile = ''): Promise<void> {
 }
 
 export class RespConnection {
-  /** Called when the last open command was answered. */
+  /** Called when the last command in flight gets its reply. */
   onIdle: () => void = () => undefined;
   /** Chooses the key of each command that `send` sends; by default all keys of the node are equally likely. */
   nextKey = (): number => this.keys[this.dice.below(this.keys.length)] as number;
@@ -85,12 +88,14 @@ export class RespConnection {
     return this.due.length - this.answered;
   }
 
-  /** Sends `count` commands on random keys of this node in one write. `dueMs` is when the first should have left. */
+  /**
+   * Sends `count` commands for random keys of this node in one write. `dueMs` is the first command's scheduled time.
+   */
   send(count: number, dueMs: number, betweenMs = 0): void {
     this.write(count, this.nextKey, dueMs, betweenMs);
   }
 
-  /** Sends commands on the keys in the order of the list, from `from` on. */
+  /** Sends commands for consecutive keys in the list, starting at index `from`. */
   sendInOrder(count: number, from: number, dueMs: number): void {
     let at = from;
     this.write(count, () => this.keys[at++] as number, dueMs, 0);

@@ -1,12 +1,12 @@
 /**
- * RESP load in a process of its own. Every client is one connection to one node and, with the slot map, uses only keys
- * whose slot that node serves: what a cluster client's connection carries.
+ * A RESP load generator that runs in its own process. Each client is one connection to one node. With the slot map, a
+ * client uses only keys that its node serves, as a cluster client's connection does. There are three modes:
  *
- * - closed loop (`perSecond` 0): a client sends `pipeline` commands, waits for all answers, sends the next;
- * - paced: `perSecond` commands a second are due at even distances, whatever the answers do. Latency counts from when a
- *   command was due, so a server that stalls is charged for everything that waited. They leave once a millisecond,
- *   which adds up to about a millisecond of our own;
- * - `fill`: every key is written once, and the run ends.
+ * - Closed loop (`perSecond` is 0): a client sends `pipeline` commands, waits for all replies, and repeats.
+ * - Paced: `perSecond` commands per second are scheduled at even intervals, regardless of replies. Latency is measured
+ *   from the scheduled time, so a stall counts against every command that it delays. Commands are sent once per
+ *   millisecond, which adds up to about 1 ms.
+ * - `fill`: every key is written once, and the process exits.
  */
 import { slotOfKey } from '../../../src/base/index.js';
 import { Meter, readConfig, untilAnswered } from './meter.js';
@@ -16,19 +16,19 @@ import { loadLimiter, RespConnection } from './resp-connection.js';
 import { askForSlotMap } from './slot-map.js';
 
 export interface RespLoadConfig extends Timing {
-  /** With `slotMap` the first is asked for the map; else clients are spread over them. */
+  /** With `slotMap`, the map is fetched from the first address. Otherwise clients are spread over all addresses. */
   readonly addresses: readonly string[];
   readonly slotMap: boolean;
-  /** File of the CA of the servers' certificates; absent: without TLS. */
+  /** The CA file for the servers' certificates. Omit it to connect without TLS. */
   readonly ca?: string;
   readonly mode: 'writes' | 'reads' | 'limits' | 'mix' | 'fill';
   readonly clients: number;
   readonly pipeline: number;
-  /** 0: closed loop. */
+  /** The fixed rate, or 0 for a closed loop. */
   readonly perSecond: number;
   readonly keys: number;
   readonly valueBytes: number;
-  /** Exponent of a Zipf distribution over the keys; absent: all are equally likely. */
+  /** The exponent of a Zipf distribution over the keys. By default, all keys are equally likely. */
   readonly zipf?: number;
 }
 

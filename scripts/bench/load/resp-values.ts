@@ -1,8 +1,8 @@
-/** A whole RESP2 reply as values, for the one nested answer that a load generator needs: CLUSTER SLOTS. Pure. */
+/** Parses a complete RESP2 reply, for the only nested reply that a load generator needs: CLUSTER SLOTS. Pure. */
 
 export type RespValue = string | number | null | RespValue[];
 
-/** The reply at the start of the text and where it ends; null while it isn't whole. Throws on an error reply. */
+/** Returns the reply at `start` and its end offset, or null if it is incomplete. Throws on an error reply. */
 export function parseReply(
   text: string,
   start = 0,
@@ -34,13 +34,13 @@ export function parseReply(
       return { value: values, end };
     }
     case '-':
-      throw new Error(`the server answered ${head}`);
+      throw new Error(`the server replied with ${head}`);
     default:
       throw new Error(`not a reply: ${text.slice(start, start + 40)}`);
   }
 }
 
-/** The owner of every slot as an index into `addresses`. Throws when a slot has none. */
+/** Returns each slot's owner as an index into `addresses`. Throws if a slot has no owner. */
 export function slotOwners(slots: RespValue): {
   readonly addresses: string[];
   readonly ownerOf: Uint16Array;

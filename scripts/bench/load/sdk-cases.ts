@@ -13,7 +13,7 @@ import { keyName } from './random.js';
 
 export interface SdkCaseConfig {
   readonly row: string;
-  /** The entry `client` of the build that is measured. */
+  /** The path of the `client` entry point in the build under test. */
   readonly sdkFile: string;
   readonly endpoints: readonly string[];
   readonly seconds: number;
@@ -50,7 +50,7 @@ async function connect(): Promise<CacheClient> {
   return client;
 }
 
-/** The median of the results of `measure`, which runs again and again for the row's time. */
+/** Runs `measure` repeatedly for the row's duration, and returns the median result. */
 async function medianOf(measure: (round: number) => Promise<number>): Promise<number> {
   const results: number[] = [];
   const endMs = performance.now() + config.seconds * 1000;
@@ -59,7 +59,10 @@ async function medianOf(measure: (round: number) => Promise<number>): Promise<nu
   return median(results);
 }
 
-/** One awaited read after the other, by `get` and by `getOrLoad`. Between the turns the watch gets its answers. */
+/**
+ * Times sequential `get` and `getOrLoad` calls. It yields between batches, so that the near cache's watch can receive
+ * its messages.
+ */
 async function nearHits(): Promise<Figure[]> {
   const rows = (await connect()).namespace<{ text: string }>('near', { near: true });
   const keys = Array.from({ length: NEAR_KEYS }, (_, i) => keyName(i));
@@ -78,14 +81,14 @@ async function nearHits(): Promise<Figure[]> {
   const { hits, nearHits: near } = rows.stats();
   const share = (near - before.nearHits) / (hits - before.hits);
   if (share < 0.99)
-    throw new Error(`the near cache answered only ${(100 * share).toFixed(1)} % of the reads`);
+    throw new Error(`the near cache served only ${(100 * share).toFixed(1)} % of the reads`);
   return [
     { value: getNs, unit: 'ns for `get`' },
     { value: getOrLoadNs, unit: 'ns for `getOrLoad`' },
   ];
 }
 
-/** The callers are spread over several clients, so that the lease in the cluster has to do its part. */
+/** The callers are spread over several clients, so that the cluster's lease is needed to avoid duplicate loads. */
 async function stampedes(): Promise<Figure[]> {
   const all = await Promise.all(Array.from({ length: STAMPEDE_CLIENTS }, connect));
   const namespaces = all.map((client) => client.namespace<string>('stampede'));
@@ -101,7 +104,7 @@ async function stampedes(): Promise<Figure[]> {
     if (loads !== 1) throw new Error(`a stampede had ${loads} loads`);
     return performance.now() - beganMs;
   });
-  return [{ value, unit: `ms with one load of ${LOADER_MS} ms` }];
+  return [{ value, unit: `ms, including one ${LOADER_MS} ms loader call` }];
 }
 
 /** Reports peak memory beyond what the items themselves take. */
@@ -113,15 +116,15 @@ async function setMany(): Promise<Figure[]> {
   const residentBytes = process.memoryUsage.rss();
   const delays = monitorEventLoopDelay();
   delays.enable();
-  await sleep(50); // the monitor's first sample
+  await sleep(50); // wait for the monitor's first sample
   const beganMs = performance.now();
   await client.setMany(entries);
   const seconds = (performance.now() - beganMs) / 1000;
-  await sleep(50); // and its last
+  await sleep(50); // wait for the monitor's last sample
   if (opened.length > 0) throw new Error(`breakers opened ${opened.length} times: ${opened[0]}`);
   return [
     { value: seconds, unit: 's' },
     { value: (process.resourceUsage().maxRSS * 1024 - residentBytes) / MIB, unit: 'MiB in the client' },
-    { value: delays.max / 1e6, unit: 'ms its longest stall' },
+    { value: delays.max / 1e6, unit: 'ms longest stall' },
   ];
 }

@@ -8,7 +8,7 @@ import type { Timing } from './meter.js';
 import { Dice, keyName } from './random.js';
 
 export interface SdkLoadConfig extends Timing {
-  /** The entry `client` of the build that is measured; null: ioredis. */
+  /** The path of the `client` entry point in the build under test, or null to use ioredis. */
   readonly sdkFile: string | null;
   readonly endpoints: readonly string[];
   readonly clients: number;

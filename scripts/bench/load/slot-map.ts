@@ -1,4 +1,4 @@
-/** Asks a node which node leads each slot. */
+/** Fetches the slot map, which shows the node that leads each slot. */
 import { openSocket } from './open-socket.js';
 import { parseReply, slotOwners } from './resp-values.js';
 

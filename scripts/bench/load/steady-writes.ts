@@ -1,6 +1,6 @@
 /**
- * Writes at a fixed rate over one connection, whether or not earlier ones were answered (an open loop). Latency counts from when a write was
- * due, so a stall shows in every write that it delays.
+ * Writes at a fixed rate over one connection, without waiting for replies (an open loop). Latency is measured from a
+ * write's scheduled time, so a stall shows up in every write that it delays.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -27,13 +27,13 @@ export class SteadyWrites {
   constructor(
     private readonly client: RespClient,
     private readonly perSecond: number,
-    /** The command with this number, from 0 on. */
+    /** Returns the nth command, counting from 0. */
     private readonly commandOf: (n: number) => readonly (string | number)[],
   ) {
     this.over = this.run();
   }
 
-  /** The figures since the last call. A pause that has not ended counts too. */
+  /** Returns the statistics since the last call. A pause that is still in progress counts too. */
   takeFigures(): WriteFigures {
     const { latencies } = this;
     const figures = {

@@ -1,6 +1,7 @@
 /**
- * A YCSB workload in a process of its own. Every client has one operation open. With the slot map it has a connection to each
- * node, and sends a request to the leader of its first key. A key that is missing ends the run: it would be cheap to read.
+ * Runs a YCSB workload in its own process. Each client has one operation in flight. With the slot map, a client
+ * connects to every node and sends each request to the leader for its first key. A missing key aborts the run, because
+ * misses are cheaper than hits and would inflate the result.
  */
 import type { Socket } from 'node:net';
 
@@ -14,7 +15,7 @@ import { OperationSource, type WorkloadName } from './ycsb.js';
 
 export interface YcsbLoadConfig extends Timing {
   readonly address: string;
-  /** `cluster`: RESP, and the server at `address` is asked for the slot map. */
+  /** `cluster` is RESP with a slot map, which is fetched from `address`. */
   readonly protocol: 'resp' | 'cluster' | 'memcached';
   readonly workload: WorkloadName;
   readonly clients: number;

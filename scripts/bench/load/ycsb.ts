@@ -1,6 +1,6 @@
 /**
- * The core workloads of the Yahoo! Cloud Serving Benchmark (Cooper and others, 2010): which operation comes next, and for
- * which keys. Pure. A record is one value here, and a scan reads consecutive keys by name, since a cache has no order.
+ * Generates the operations and keys of the Yahoo! Cloud Serving Benchmark's core workloads (Cooper et al., 2010). Pure.
+ * Here a record is one value, and a scan reads consecutively numbered keys, because a cache doesn't order its keys.
  */
 import { Dice, zipfPicker } from './random.js';
 
@@ -8,7 +8,7 @@ export type OperationKind = 'read' | 'update' | 'insert' | 'scan' | 'readModifyW
 
 export interface Operation {
   readonly kind: OperationKind;
-  /** The number of the key, or of the first one of a scan. */
+  /** The key's number. For a scan, this is the first key. */
   readonly key: number;
   readonly count: number;
 }
@@ -20,7 +20,7 @@ interface Workload {
   readonly keys: 'zipfian' | 'latest' | 'uniform';
 }
 
-/** `writes` and `reads` are the benchmark's plain loads, for a system that only this generator can talk to. */
+/** `writes` and `reads` are the standard benchmark loads, for systems that only this generator supports. */
 export const WORKLOADS = {
   'ycsb-a': { usual: 'read', other: 'update', otherPercent: 50, keys: 'zipfian' },
   'ycsb-b': { usual: 'read', other: 'update', otherPercent: 5, keys: 'zipfian' },
@@ -44,16 +44,18 @@ export function isYcsb(load: string): load is YcsbLoad {
 /** YCSB's constants. */
 const SKEW = 0.99;
 const SCAN_KEYS_MAX = 100;
-/** A prime, by which popular keys are scattered over all keys. */
+/** A prime that scatters the popular keys across the key space. */
 const SCATTER = 15_485_863;
 
 export class OperationSource {
   private readonly workload: Workload;
   private readonly dice = new Dice(1);
-  /** 0 is the most frequent. */
+  /** Returns a popularity rank, where 0 is the most frequent. */
   private readonly nextRank: () => number;
   private nextInsert: number;
-  /** Keys whose inserts were answered, in that order. Only they are read, so that no read misses. */
+  /**
+   * The inserted keys, in order of acknowledgment. A new key is read only once it is listed here, so no read misses.
+   */
   private readonly inserted: number[] = [];
 
   /** The keys from 0 to `keys` - 1 exist. */

@@ -1,4 +1,4 @@
-/** What is measured in a process of its own, and what such a process prints: one line of JSON. */
+/** The cases that are each measured in a separate process, and the line of JSON that the process prints. */
 
 export const CASES = ['table', 'map', 'table-speed', 'map-speed', 'table-steps'] as const;
 export type Case = (typeof CASES)[number];
@@ -10,15 +10,15 @@ export const VALUE_BYTES = 32;
  */
 export interface MemoryFigures {
   readonly freshBytes: number;
-  /** After as many overwrites as there are keys, a fifth of them deleted, and the tables tidied up. */
+  /** The overhead after as many overwrites as there are keys, deleting a fifth of the keys, and table maintenance. */
   readonly usedBytes: number;
-  /** As `usedBytes`, before they were tidied up. */
+  /** Like `usedBytes`, but before table maintenance. */
   readonly busyBytes: number;
   readonly countedFreshBytes: number;
   readonly countedUsedBytes: number;
 }
 
-/** CPU nanoseconds an operation. */
+/** CPU nanoseconds per operation. */
 export interface SpeedFigures {
   readonly fillNs: number;
   readonly getNs: number;
@@ -27,9 +27,9 @@ export interface SpeedFigures {
 
 /** One process's results for one kind of step. */
 export interface StepRun {
-  /** Steps that took 0.5 ms or more without the collector: their number and milliseconds by the clock. */
+  /** The index and wall-clock duration of each step that took at least 0.5 ms without a garbage collection. */
   readonly long: readonly (readonly [n: number, ms: number])[];
-  /** The longest during which the collector ran. */
+  /** The duration in milliseconds of the longest step that included a garbage collection. */
   readonly withCollection: number;
   readonly count: number;
 }

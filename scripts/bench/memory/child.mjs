@@ -11,7 +11,7 @@ import { CompactTable } from '../../../dist/src/kv/table/compact-table.js';
 import { Item } from '../../../dist/src/kv/table/item.js';
 import { KeyHasher } from '../../../dist/src/kv/table/hashing.js';
 
-// As in cases.ts, which this process must not load.
+// Copied from cases.ts, which this process must not load.
 const KEY_BYTES = 16;
 const VALUE_BYTES = 32;
 /** The range over which expiry times are spread. */
@@ -117,7 +117,7 @@ async function measureSteps() {
       const after = performance.now();
       if (after - before >= LONG_MS) seen.push([count, before, after]);
     }
-    await sleep(50); // for the observer
+    await sleep(50); // let the observer receive its entries
     const long = [];
     let withCollection = 0;
     for (const [n, before, after] of seen) {
@@ -154,7 +154,7 @@ function warmUp(store) {
   store.tidy();
 }
 
-/** CPU time, since other work on the machine doesn't count in it. */
+/** Returns the CPU time per key. Unlike wall-clock time, it excludes other work on the machine. */
 function nanoseconds(run) {
   const before = process.cpuUsage();
   run();
@@ -225,7 +225,7 @@ class Tables {
     writeKey(key, n);
     const { found } = this;
     if (!this.tableOf(n).find(this.hasher.hash(key, 0, KEY_BYTES), key, 0, KEY_BYTES, found))
-      throw new Error(`key ${n} is not there`);
+      throw new Error(`key ${n} is missing`);
     for (let i = 0; i < VALUE_BYTES; i++) out[i] = found.valueBytes[found.valueStart + i];
   }
 
@@ -284,7 +284,7 @@ class PlainMap {
   get(n) {
     writeKey(key, n);
     const found = this.map.get(keyText.toString('latin1'));
-    if (found === undefined) throw new Error(`key ${n} is not there`);
+    if (found === undefined) throw new Error(`key ${n} is missing`);
     for (let i = 0; i < VALUE_BYTES; i++) out[i] = found[i];
   }
 
@@ -298,7 +298,7 @@ class PlainMap {
   }
 
   tidy() {
-    // A Map has nothing to tidy up: the collector does it.
+    // A Map needs no maintenance, because the garbage collector frees its memory.
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * The measured process of the suite `types`: collection-child.mjs COUNT WORD... It applies the command COUNT times to one shard,
- * and prints how many bytes of resident memory that took. Runs with --expose-gc, on the compiled code.
+ * The measured process of the `types` suite: collection-child.mjs COUNT ARG... It applies the command COUNT times to
+ * one shard, and prints the growth of resident memory in bytes. Runs with --expose-gc on the compiled code.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -16,7 +16,7 @@ const entry = new ByteWriter();
 const command = new ByteWriter();
 let index = 0;
 
-/** As `wordOf` in suites/types.ts, which this process must not load. */
+/** A copy of `wordOf` from suites/types.ts, which this process must not load. */
 function wordOf(word, n) {
   if (word === 'ELEMENT') return `e${String(n).padStart(15, '0')}`;
   return word === 'SCORE' ? String((n * 7919) % 1_000_003) : word;
@@ -45,7 +45,7 @@ async function residentBytes() {
   return process.memoryUsage.rss();
 }
 
-// The warm-up uses another key, which stays.
+// The warm-up uses a different key, which isn't deleted.
 words[0] = 'warm-up';
 apply(name.toLowerCase(), WARM_UP_COUNT);
 words[0] = 'measured';

@@ -12,7 +12,7 @@ import { startSingle } from '../systems/quorate.js';
 import { KEY_BYTES, overheadBytes, VALUE_BYTES, writeKey } from './cases.js';
 
 const BATCH_KEYS = 1000;
-/** A server settles, and an idle node tidies up, before it is measured. */
+/** The wait before measuring, so that the server can settle and run its idle maintenance. */
 const SETTLE_MS = 5000;
 
 /** The overhead per key in bytes on a single node with 16 shards, including its log and buffers. */
@@ -35,12 +35,12 @@ export async function measureRedis(context: BenchContext, folder: string, keys: 
     '',
   ];
   const child = context.children.start('redis-server', words, path.join(folder, 'redis.log'), folder);
-  await until(() => isListening(port), 'redis-server listens', 20_000);
+  await until(() => isListening(port), 'redis-server is listening', 20_000);
   return measure(port, child.pid, keys).finally(() => child.stop());
 }
 
 async function measure(port: number, pid: number, keys: number): Promise<number> {
-  await fill(port, Math.min(keys, BATCH_KEYS)); // connections and code, not keys
+  await fill(port, Math.min(keys, BATCH_KEYS)); // warm up, so that connections and compiled code aren't counted
   await sleep(SETTLE_MS);
   const before = residentBytesOf(pid);
   await fill(port, keys);
@@ -53,7 +53,7 @@ export function residentBytesOf(pid: number): number {
   return Number(line?.[1]) * 1024;
 }
 
-/** SET of keys 0 to `keys`, a batch at a time. */
+/** Sets keys 0 to `keys` - 1, one batch at a time. */
 function fill(port: number, keys: number): Promise<void> {
   const head = Buffer.from(`*3\r\n$3\r\nSET\r\n$${KEY_BYTES}\r\n`);
   const tail = Buffer.from(`\r\n$${VALUE_BYTES}\r\n${'x'.repeat(VALUE_BYTES)}\r\n`);

@@ -14,7 +14,7 @@ const OUTPUT_CHARS_MAX = 1_000_000;
 
 export interface Ended {
   readonly out: string;
-  /** User and system time of the process from start to end. */
+  /** The process's total user and system CPU time. */
   readonly cpuSeconds: number;
 }
 
@@ -42,7 +42,7 @@ export class Child {
     return this.process.pid ?? 0;
   }
 
-  /** SIGTERM, and SIGKILL if that doesn't help. */
+  /** Sends SIGTERM, followed by SIGKILL if the process doesn't exit in time. */
   async stop(): Promise<void> {
     if (this.isEnded) return;
     this.process.kill('SIGTERM');
@@ -62,11 +62,11 @@ export class Children {
     // A separate process group keeps Ctrl-C from reaching the child, so that we can shut it down gracefully.
     const child = this.spawn(name, command, { stdio: ['pipe', log, log], detached: true, cwd });
     closeSync(log);
-    child.process.stdin?.on('error', () => undefined); // it ended first
+    child.process.stdin?.on('error', () => undefined); // the process may have exited already
     return child;
   }
 
-  /** A load generator or tool: runs to its end, at most `timeoutMs`. Throws when it fails. */
+  /** Runs a load generator or tool to completion. Throws if it fails or takes longer than `timeoutMs`. */
   async run(
     name: string,
     command: readonly string[],
@@ -101,12 +101,12 @@ export class Children {
     await closed;
     clearTimeout(timer);
     const said = (err.trim() || out.trim()).slice(-400);
-    if (isLate) throw new Error(`${name} did not end within ${Math.round(timeoutMs / 1000)} s: ${said}`);
+    if (isLate) throw new Error(`${name} did not finish within ${Math.round(timeoutMs / 1000)} s: ${said}`);
     if (child.code !== 0) throw new Error(`${name} failed: ${said}`);
     return { out, cpuSeconds: cpuOfEndedChildren() - cpuBefore };
   }
 
-  /** Ends whatever still runs. Nothing can be started afterwards. */
+  /** Stops all remaining processes. No process can be started afterward. */
   async endAll(): Promise<void> {
     this.closed = true;
     await Promise.all([...this.alive].map((child) => child.stop()));
@@ -124,7 +124,7 @@ export class Children {
   }
 
   private spawn(name: string, command: readonly string[], options: Parameters<typeof spawn>[2]): Child {
-    if (this.closed) throw new Error('the benchmark is ending');
+    if (this.closed) throw new Error('the benchmark is shutting down');
     const [program = '', ...words] = [...DIE_WITH_PARENT, ...command];
     const child = new Child(name, spawn(program, words, options));
     this.alive.add(child);
@@ -146,7 +146,10 @@ export const REDIS_SERVER = ['bash', '-c', `exec -a redis-server ${REDIS_PROGRAM
 
 const DIE_WITH_PARENT = hasTool('setpriv') ? ['setpriv', '--pdeathsig', 'KILL'] : [];
 
-/** CPU seconds of these processes so far, all threads. Throws when one has ended: its time would be lost. */
+/**
+ * The total CPU seconds of these processes, across all threads. Throws if a process has exited, because its time would
+ * be missing.
+ */
 export function cpuSecondsOf(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => sum + parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8')).own, 0);
 }
@@ -163,7 +166,7 @@ export async function until(
 ): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`within ${timeoutMs / 1000} s not: ${what}`);
+    if (performance.now() > endMs) throw new Error(`timed out after ${timeoutMs / 1000} s waiting until ${what}`);
     await sleep(50);
   }
 }

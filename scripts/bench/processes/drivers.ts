@@ -21,7 +21,7 @@ import { planCount } from '../results/statistics.js';
 
 /** A row with a higher error rate is meaningless. */
 const ERROR_SHARE_MAX = 0.01;
-/** A million writes take their time, whatever `--seconds` says. */
+/** A million writes take a long time, regardless of `--seconds`. */
 const SDK_CASE_MS_MAX = 180_000;
 /** The initial number of operations per command in flight, used to size the warm-up. */
 const FIRST_COUNT_PER_OPEN = 20;
@@ -37,7 +37,7 @@ export function warmSecondsOf(context: BenchContext): number {
   return Math.max(0.3, context.options.seconds / 3);
 }
 
-/** Its `run` is called with a count and must do that many operations. */
+/** Measures a generator that takes an operation count. `run` must perform exactly that many operations. */
 async function countedRun(
   context: BenchContext,
   row: Row,
@@ -112,9 +112,9 @@ function runEtcdLoad(
 
 export interface RedisBenchmarkTarget {
   readonly port: number;
-  /** With the map: a thread and a slot for each node. */
+  /** Use cluster mode, with one thread and one slot per node. */
   readonly cluster: boolean;
-  /** Keys below each prefix; with `cluster` every node has a prefix of its own. */
+  /** The number of keys per prefix. With `cluster`, each node has its own prefix. */
   readonly keys: number;
 }
 
@@ -167,12 +167,12 @@ export async function driveResp(context: BenchContext, row: Row, target: RespTar
   } satisfies RespLoadConfig);
   const notes: string[] = [];
   if (result.isBehind || (perSecond > 0 && result.perSecond < 0.95 * perSecond)) {
-    notes.push(`the pace was not held: ${Math.round(result.perSecond)}/s of ${Math.round(perSecond)}/s due`);
+    notes.push(`the target rate was not reached: ${Math.round(result.perSecond)}/s instead of ${Math.round(perSecond)}/s`);
   }
   return drivenFrom(result, notes, perSecond);
 }
 
-/** These rows are many, so each gets half of the time. */
+/** There are many YCSB rows, so each runs for half the usual time. */
 export async function driveYcsb(
   context: BenchContext,
   row: Row,
@@ -201,7 +201,7 @@ export async function fillResp(context: BenchContext, target: RespTarget): Promi
   for (let i = 0; i < FILLS_MAX; i++) {
     const { operations, errorText } = await runGenerator(context, 'resp-load.ts', config);
     if (operations === context.options.keys) return;
-    said = `${operations} of ${context.options.keys} keys could be written before the reads: ${errorText}`;
+    said = `only ${operations} of ${context.options.keys} keys could be written before the reads: ${errorText}`;
   }
   throw new Error(said);
 }
@@ -300,7 +300,7 @@ function drivenFrom(result: LoadResult, notes: readonly string[], offeredPerSeco
 }
 
 function refuseErrors(errors: number, of: number, text: string): void {
-  if (of === 0) throw new Error('no operation was answered');
+  if (of === 0) throw new Error('no operation got a reply');
   if (errors > of * ERROR_SHARE_MAX) throw new Error(`${errors} of ${of} operations failed: ${text}`);
 }
 

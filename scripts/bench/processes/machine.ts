@@ -68,7 +68,7 @@ export function describeConditions(conditions: Conditions): string {
     `load average before: ${loadBefore.toFixed(2)}`,
   ];
   if (loadBefore > cores / 4)
-    lines.push('THE MACHINE WAS BUSY: absolute figures, and small differences, mean nothing.');
+    lines.push('THE MACHINE WAS BUSY: absolute numbers and small differences are unreliable.');
   return lines.join('\n');
 }
 

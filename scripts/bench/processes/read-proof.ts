@@ -1,12 +1,13 @@
 /**
- * Reads count only if ReadIndex rounds, or the log, covered them: the nodes' own counters, taken before and after a run, must show
- * it. A server that answered reads from memory without asking its peers would be fast, and wrong.
+ * Uses the nodes' counters from before and after a run to check that its reads were linearizable. A server that served
+ * reads from memory without contacting its peers would be fast, but incorrect.
  *
- * A read behind unanswered writes of its own connection rides in the log and is answered where it is applied, after a
- * quorum has it: it needs no round. Nor does a read that a follower in the leader's term has forwarded. For R reads of clients
- * that together never have more than W open, of which L were of these two kinds, two things must hold:
- *   1. at least R - L reads were confirmed by a round;
- *   2. there were at least (R - L) / W rounds: a round covers only reads that were waiting for it, which are at most W.
+ * Two kinds of reads need no ReadIndex round. A read that follows pending writes on its connection goes through the
+ * log, and is served when it is applied. A read forwarded by a follower in the leader's term is confirmed by that
+ * follower. Given R reads, of which L are of these two kinds, and at most W in flight at a time, two conditions must
+ * hold:
+ * 1. At least R - L reads were confirmed by a round.
+ * 2. There were at least (R - L) / W rounds, because a round covers only the reads that were already waiting.
  */
 import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
 
@@ -18,7 +19,7 @@ const ROUNDS = 'quorate_raft_read_index_latency_seconds_count';
 export interface ReadCounters {
   readonly confirmed: number;
   readonly rounds: number;
-  /** Reads answered from their place in the log. */
+  /** Reads that were served through the log. */
   readonly inLog: number;
   /** Reads confirmed by the follower that forwarded them. */
   readonly witnessed: number;
@@ -53,7 +54,7 @@ export function whyReadsDontCount(
   }
   if (rounds < roundsMin) {
     return (
-      `not linearizable: ${rounds} ReadIndex rounds for ${needRound} reads, of which at most ${openMax} were open ` +
+      `not linearizable: ${rounds} ReadIndex rounds for ${needRound} reads, of which at most ${openMax} were in flight ` +
       `at once; at least ${roundsMin} are needed`
     );
   }

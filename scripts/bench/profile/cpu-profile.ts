@@ -1,8 +1,9 @@
 /**
- * Reads V8's .cpuprofile files: self time by function and by module, within a window. Pure.
+ * Reads V8's .cpuprofile files, and sums the self time per function and per module within a time window. Pure.
  *
- * A profile is a tree of call-tree nodes, a list of samples (which node was running) and the time between them. A
- * sample's time is that until the next one. `(idle)` is time in which the main thread waited; shares are of the rest.
+ * A profile consists of a call tree, a list of samples (the tree node that was running), and the time between samples.
+ * A sample lasts until the next one. `(idle)` is time that the main thread spent waiting, and is excluded from the
+ * shares.
  */
 
 export interface CpuProfile {
@@ -32,7 +33,7 @@ export interface ProfileSummary {
   readonly modules: readonly Cost[];
 }
 
-/** Several processes' profiles as one. Only samples from `fromUs` to `toUs` count. */
+/** Combines the profiles of several processes. Only samples from `fromUs` to `toUs` count. */
 export function summariseProfiles(
   profiles: readonly CpuProfile[],
   fromUs = -Infinity,
@@ -83,7 +84,7 @@ export function forEachSample(
 ): void {
   let nowUs = profile.startTime;
   for (const [i, id] of profile.samples.entries()) {
-    // Delta i lies before sample i; sample i lasts until the next one.
+    // Delta i is the time before sample i, and sample i lasts until the next sample.
     nowUs += profile.timeDeltas[i] ?? 0;
     const lastsUs = profile.timeDeltas[i + 1] ?? 0;
     if (nowUs >= fromUs && nowUs < toUs && lastsUs > 0) visit(id, lastsUs);
@@ -122,7 +123,7 @@ export function describeProfile(summary: ProfileSummary, count: number): string 
   const total = summary.busyMs + summary.idleMs;
   const percent = (share: number): string => `${(100 * share).toFixed(1)} %`.padStart(7);
   const lines = [
-    `main threads: ${percent(total === 0 ? 0 : summary.busyMs / total).trim()} busy; shares are of that`,
+    `main threads: ${percent(total === 0 ? 0 : summary.busyMs / total).trim()} busy; shares are relative to busy time`,
     '',
     'modules',
     ...summary.modules.slice(0, count).map((cost) => `  ${percent(cost.share)}  ${cost.module}`),

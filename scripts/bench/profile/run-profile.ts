@@ -1,8 +1,8 @@
 /**
- * The suite `profile`: what one command costs in each stage, on a cluster whose nodes write CPU profiles.
+ * The `profile` suite measures a command's cost in each stage, on a cluster whose nodes write CPU profiles.
  *
- * A profile counts the time in which a thread waited for a processor, too. So it gives only the shares of the stages, and the
- * time that is shared out is the processor time that the system has counted.
+ * A profile includes time that a thread spent waiting for a core. So the profile provides only each stage's share, and
+ * the total that is divided up is the CPU time reported by the OS.
  */
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -24,9 +24,9 @@ export const DEFAULT_PROFILE_ROWS = ['writes', 'reads'].flatMap((load) =>
 const COSTS_SHOWN = 20;
 const SAMPLING_US = 1_000;
 
-/** Counters of all nodes together. */
+/** Counters summed over all nodes. */
 interface Reading {
-  /** By the clock of V8's profiles. */
+  /** The time, on the clock that V8's profiles use. */
   readonly atUs: number;
   readonly commands: number;
   readonly cpuSeconds: number;
@@ -48,7 +48,7 @@ export async function runProfile(
   const round: Round = { context, number: 0, results: new Results(), say, hasTime: () => true };
   const windows: { name: string; from: Reading; to: Reading }[] = [];
   try {
-    say('warming up: every row runs once before it counts');
+    say('warming up: running every row once without measuring it');
     await measureCluster({ ...round, say: () => undefined }, rows, cluster);
     for (const row of rows) {
       const from = await readingOf(cluster);
@@ -63,7 +63,7 @@ export async function runProfile(
     .filter((name) => name.endsWith('.cpuprofile'))
     .map((name) => JSON.parse(readFileSync(path.join(profilesFolder, name), 'utf8')) as CpuProfile);
   if (profiles.length !== cluster.pids.length) {
-    say(`${profiles.length} of ${cluster.pids.length} nodes left a profile`);
+    say(`only ${profiles.length} of ${cluster.pids.length} nodes wrote a profile`);
     return false;
   }
   const costs = windows.map(({ name, from, to }) => {
@@ -76,7 +76,7 @@ export async function runProfile(
       shares: sharesOfStages(profiles, from.atUs, to.atUs),
     };
   });
-  say(`\nProcessor time of all ${profiles.length} nodes together\n\n${describeCosts(costs)}`);
+  say(`\nCPU time summed over all ${profiles.length} nodes\n\n${describeCosts(costs)}`);
   const [only] = windows;
   if (only !== undefined && windows.length === 1)
     say(`\n${describeProfile(summariseProfiles(profiles, only.from.atUs, only.to.atUs), COSTS_SHOWN)}`);

@@ -1,8 +1,8 @@
 /**
- * Divides the samples of CPU profiles among the stages that a command passes. Pure.
+ * Assigns CPU profile samples to the stages that a command passes through. Pure.
  *
- * A sample belongs to the innermost function on its stack whose file has a stage. So a copy or a checksum counts for the stage
- * that asked for it. Everything below a checkpoint counts for the checkpoint.
+ * A sample belongs to the innermost function on its stack whose file has a stage. So a copy or a checksum counts toward
+ * the stage that called it. Everything that checkpoint code calls counts toward the checkpoint stage.
  */
 import { forEachSample, type CpuProfile } from './cpu-profile.js';
 
@@ -23,7 +23,7 @@ export const STAGES = [
 ] as const;
 export type Stage = (typeof STAGES)[number];
 
-/** The first pattern that matches a function's file decides. */
+/** The first pattern that matches a function's file determines its stage. */
 const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
   [/\/src\/(storage\/checkpoints|group\/snapshots\/snapshot-|kv\/state\/snapshot)/, 'checkpoint'],
   [/\/src\/(kv\/usage|node\/monitor|meta\/events|api\/http|adapters\/(http|telemetry))\//, 'observe'],
@@ -48,7 +48,7 @@ const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
   [/\/src\/(raft|codec\/peer|adapters\/tcp|host|group)\//, 'replicate'],
 ];
 
-/** What V8 calls the time outside JavaScript. `(program)` is the event loop, which reads the sockets. */
+/** V8's names for time spent outside JavaScript. `(program)` is the event loop, which reads the sockets. */
 const STAGE_OF_NAME: Readonly<Record<string, Stage | 'idle'>> = {
   '(idle)': 'idle',
   '(program)': 'socket',
@@ -78,7 +78,8 @@ export function sharesOfStages(
 
 function stagesOfNodes({ nodes }: CpuProfile): Map<number, Stage | 'idle'> {
   const stages = new Map<number, Stage | 'idle'>();
-  // V8 lists a caller before the functions that it calls. Until its own turn, a node has the stage of its caller.
+  // V8 lists a caller before the functions that it calls, so each node inherits its caller's stage before it is
+  // visited.
   for (const { id, callFrame, children = [] } of nodes) {
     const inherited = stages.get(id) ?? 'other';
     const own =
@@ -94,19 +95,21 @@ export interface RowCost {
   readonly name: string;
   readonly commands: number;
   readonly mainThreadSeconds: number;
-  /** LevelDB with its fsyncs and compactions, files, and V8's compiler and collector. */
+  /**
+   * CPU time of the other threads: LevelDB's fsyncs and compactions, file I/O, and V8's compiler and garbage collector.
+   */
   readonly otherThreadSeconds: number;
   readonly shares: Readonly<Record<Stage, number>>;
 }
 
-/** A table in Markdown with a column for each row: microseconds of processor time for one command. */
+/** Formats a Markdown table of CPU microseconds per command, with one column per benchmark row. */
 export function describeCosts(costs: readonly RowCost[]): string {
   const line = (name: string, cellOf: (cost: RowCost) => string): string =>
     `| ${name.padEnd(13)} | ${costs.map((cost) => cellOf(cost).padStart(cost.name.length)).join(' | ')} |`;
   const timeLine = (name: string, secondsOf: (cost: RowCost) => number): string =>
     line(name, (cost) => ((1e6 * secondsOf(cost)) / cost.commands).toFixed(1));
   return [
-    line('µs a command', (cost) => cost.name),
+    line('µs/command', (cost) => cost.name),
     `|---|${'--:|'.repeat(costs.length)}`,
     ...STAGES.map((stage) => timeLine(stage, (cost) => cost.shares[stage] * cost.mainThreadSeconds)),
     timeLine('other threads', (cost) => cost.otherThreadSeconds),

@@ -1,6 +1,6 @@
 /**
- * The tables of docs/reference/benchmarks.md. With `--docs`, a suite saves its figures in a file beside the page. `npm run docs` makes the
- * tables from those files, so the page can't say anything else.
+ * Generates the tables in docs/reference/benchmarks.md. With `--docs`, a suite saves its results in docs/benchmarks.
+ * `npm run docs` generates the tables from those files, so the page always matches the measurements.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -20,42 +20,42 @@ const KEPT_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const END = '<!-- end -->\n';
 
-/** The lines of the table: what a reader calls the load, by the id of Quorate's row. */
+/** The label of each table row, keyed by the id of Quorate's benchmark row. */
 const LOADS: Readonly<Record<string, string>> = {
-  'node.writes.64x1': 'writes, 64 clients, all at one node',
-  'node.reads.64x1': 'reads, 64 clients, all at one node',
+  'node.writes.64x1': 'writes, 64 clients, all connected to one node',
+  'node.reads.64x1': 'reads, 64 clients, all connected to one node',
   'map.writes.1x1': 'writes, 1 client',
   'map.writes.64x1': 'writes, 64 clients',
   'map.writes.256x1': 'writes, 256 clients',
-  'map.writes.64x16': 'writes, 64 clients, 16 open each',
+  'map.writes.64x16': 'writes, 64 clients, pipeline 16',
   'map.reads.1x1': 'reads, 1 client',
   'map.reads.64x1': 'reads, 64 clients',
   'map.reads.256x1': 'reads, 256 clients',
-  'map.reads.64x16': 'reads, 64 clients, 16 open each',
-  'grpc.writes.64x1': 'writes, 64 clients, single gRPC calls',
-  'grpc.reads.64x1': 'reads, 64 clients, single gRPC calls',
-  'sdk.mix.64x16': 'reads and writes, SDK beside ioredis, 64 clients, 16 open each',
-  'sdk.near-hit': 'SDK, a hit in the near cache',
+  'map.reads.64x16': 'reads, 64 clients, pipeline 16',
+  'grpc.writes.64x1': 'writes, 64 clients, unary gRPC calls',
+  'grpc.reads.64x1': 'reads, 64 clients, unary gRPC calls',
+  'sdk.mix.64x16': 'reads and writes, SDK versus ioredis, 64 clients, pipeline 16',
+  'sdk.near-hit': 'SDK, near-cache hit',
   'sdk.stampede': 'SDK, 10,000 callers of `getOrLoad` for one missing key',
   'sdk.set-many': 'SDK, `setMany` of 1,000,000 items',
   'single.writes.50x1': 'writes, 50 clients, one node without replicas',
-  'single.writes.50x16': 'the same, 16 open each',
-  'failover.leader-killed': 'a node is killed: until all shards take writes',
+  'single.writes.50x16': 'writes, 50 clients, pipeline 16, one node without replicas',
+  'failover.leader-killed': 'time until all shards accept writes after a node is killed',
 };
 
 export interface KeptResults {
-  /** When, on which machine, with which versions. */
+  /** The date, machine and software versions of the measurement. */
   readonly conditions: string;
   readonly rows: Readonly<Record<string, KeptRow>>;
 }
 
-/** By the suite that measured them, with its arguments. */
+/** Saved results, keyed by the suite's name and arguments. */
 type KeptFigures = Record<string, { readonly conditions: string; readonly figures: Figures }>;
 
 interface KeptRow {
-  /** With its unit where it isn't operations per second. */
+  /** The formatted result, with a unit unless it is operations per second. */
   readonly figure: string;
-  /** Median of the ratios to the peer's row within rounds. */
+  /** The median of the per-round ratios to the comparison row. */
   readonly ratio?: number;
 }
 
@@ -82,7 +82,7 @@ export function keepResults(root: string, conditions: Conditions, results: Resul
   save(root, KEPT_FILE, kept);
 }
 
-/** Replaces the figures of one command, and keeps those of the others. */
+/** Replaces the saved results of one command, and leaves the other commands' results unchanged. */
 export function keepFigures(root: string, command: string, conditions: Conditions, figures: Figures): void {
   const rounded = Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))] as const);
   const kept = load<KeptFigures>(root, FIGURES_FILE);
@@ -104,7 +104,7 @@ function save(root: string, file: string, kept: KeptResults | KeptFigures): void
   writeFileSync(path.join(root, PAGE), benchmarksPage(root));
 }
 
-/** The page as it is, with new tables. */
+/** Returns the current page with regenerated tables. */
 export function benchmarksPage(root: string): string {
   const kept = load<KeptFigures>(root, FIGURES_FILE);
   const figures: Figures = Object.fromEntries(
@@ -126,7 +126,7 @@ export function benchmarksPage(root: string): string {
     const marker = `<!-- begin: written by ${command} -->\n`;
     const begin = page.indexOf(marker);
     const end = page.indexOf(END, begin);
-    if (begin < 0 || end < 0) throw new Error(`${PAGE} has no place for the table of ${command}`);
+    if (begin < 0 || end < 0) throw new Error(`${PAGE} has no begin and end markers for the table of ${command}`);
     page = `${page.slice(0, begin)}${marker}\n${text}\n${page.slice(end)}`;
   }
   return page;
@@ -145,11 +145,11 @@ export function docsTable({ conditions, rows }: KeptResults): string {
       `\`--only ${peer === '' ? row.id : `${row.id},${peer}`}\``,
     ];
   });
-  const head = ['load', 'Quorate', 'etcd', 'Redis', 'ratio', 'command: `npm run bench --`'];
+  const head = ['Workload', 'Quorate', 'etcd', 'Redis', 'Ratio', 'Arguments for `npm run bench --`'];
   return `${table(head, lines)}\nMeasured ${conditions}.\n`;
 }
 
-/** The first version number in what a program prints about itself, or all of it if there is none. */
+/** Extracts the first version number from a program's output, or returns the whole text if it has none. */
 function versionIn(text: string): string {
   return /\d+(\.\d+)+/.exec(text)?.[0] ?? text;
 }

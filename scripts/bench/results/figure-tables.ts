@@ -1,4 +1,7 @@
-/** The figures of the suites `targets` and `fill` as Markdown, for docs/reference/benchmarks.md and for the terminal. Pure. */
+/**
+ * Formats the results of the `targets` and `fill` suites as Markdown, for docs/reference/benchmarks.md and the
+ * terminal. Pure.
+ */
 import { table } from '../../docs/table.js';
 import { decimals, verdictCells } from './report.js';
 import { FLOOR_LOADS, judgeAll, type Figures } from './targets.js';
@@ -13,7 +16,7 @@ export function floorTables(figures: Figures): string {
   const cells = (...names: string[]): string[] => names.map((name) => cell(figures, name));
   const loads = Object.entries(FLOOR_LOADS);
   const rates = table(
-    ['requests per second', '16 shards', '/ floor', '1 shard', '/ floor', 'floor'],
+    ['Requests per second', '16 shards', 'Ratio to floor', '1 shard', 'Ratio to floor', 'Floor'],
     loads.map(([load, what]) => [
       what,
       ...cells(
@@ -31,14 +34,14 @@ export function floorTables(figures: Figures): string {
     ['writes.64x1', 'writes, 64 clients, at full speed'],
   ] as const;
   const latencies = table(
-    ['latency in ms', '16 shards: p50', 'p99', 'floor: p50', 'p99'],
+    ['Latency in ms', '16 shards: p50', '16 shards: p99', 'Floor: p50', 'Floor: p99'],
     latencyLoads.map(([load, what]) => [
       what,
       ...cells(`node.${load}.p50`, `node.${load}.p99`, `floor.${load}.p50`, `floor.${load}.p99`),
     ]),
   );
   const replication = table(
-    ['cost of replication', '1 node: per second', '3 nodes / 1 node', '1 node: CPU µs per write', '3 nodes'],
+    ['Cost of replication', '1 node: writes per second', 'Throughput ratio, 3 nodes to 1', '1 node: CPU µs per write', '3 nodes: CPU µs per write'],
     loads
       .filter(([load]) => load.startsWith('writes'))
       .map(([load, what]) => [
@@ -50,20 +53,20 @@ export function floorTables(figures: Figures): string {
 }
 
 const FILL_FIGURES = {
-  'fill.written': "bytes written per byte of log: the journal, LevelDB's logs and its tables",
-  'fill.compacted': "of these, rewritten by LevelDB's compactions",
-  'fill.written-in-all': 'bytes written per byte of log, with checkpoints and all other files',
+  'fill.written': 'bytes written per byte of log (journal, LevelDB logs and tables)',
+  'fill.compacted': 'bytes rewritten by LevelDB compactions per byte of log',
+  'fill.written-in-all': 'bytes written per byte of log, including checkpoints and all other files',
   'fill.rate': 'writes per second',
-  'fill.small-rate': 'writes per second of the same load on 100,000 keys',
-  'fill.longest-stall': 'longest turn of an event loop, in ms of CPU time',
-  'fill.long-stalls': 'turns of more than 10 ms, per node and minute',
-  'restart.cpu': 'CPU seconds of one node to restart',
-  'restart.redis-cpu': 'CPU seconds of Redis to restart',
+  'fill.small-rate': 'writes per second with only 100,000 keys',
+  'fill.longest-stall': 'longest event loop iteration, in ms of CPU time',
+  'fill.long-stalls': 'event loop iterations over 10 ms, per node per minute',
+  'restart.cpu': 'CPU seconds to restart one node',
+  'restart.redis-cpu': 'CPU seconds to restart Redis',
 };
 
 export function fillTable(figures: Figures): string {
   const lines = Object.entries(FILL_FIGURES).map(([name, what]) => [what, cell(figures, name)]);
-  return table(['the fill', 'measured'], lines);
+  return table(['Measurement', 'Result'], lines);
 }
 
 export function targetTable(figures: Figures): string {

@@ -5,7 +5,7 @@
 
 const GROWTH = 1.02;
 const LOWEST_MS = 0.001;
-const BUCKETS = 920; // 0.001 ms * 1.02^920 is about 81 s; what is longer counts as that
+const BUCKETS = 920; // 0.001 ms * 1.02^920 is about 81 s; longer latencies go in the last bucket
 const LOG_GROWTH = Math.log(GROWTH);
 
 export class LatencyHistogram {
@@ -27,7 +27,7 @@ export class LatencyHistogram {
     this.maxMs = 0;
   }
 
-  /** The latency that this share (0..1) of all doesn't exceed; 0 when there is none. */
+  /** Returns the latency at this quantile (0..1), or 0 if nothing was recorded. */
   quantileMs(share: number): number {
     const wanted = Math.max(1, Math.ceil(share * this.count));
     let seen = 0;

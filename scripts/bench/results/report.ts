@@ -1,4 +1,4 @@
-/** Results as text: the table of rows, the verdicts, the conditions. Pure. */
+/** Formats the results and verdicts as text tables. Pure. */
 import { isYcsb } from '../load/ycsb.js';
 import type { Row } from './rows.js';
 import { ROWS, SYSTEMS } from './rows.js';
@@ -27,7 +27,7 @@ export function peerOf(row: Row): string | null {
   }
 }
 
-/** The floor's row with the same load, for the rows of a plain client at one node of three. */
+/** Returns the floor's row with the same load, if all of this row's clients connect to one of three nodes. */
 function floorOf(row: Row): string | null {
   if (row.system !== 'node' && row.system !== 'leader') return null;
   const id = row.id.replace(row.system, 'floor');
@@ -107,7 +107,7 @@ export function perOperationUs(cpuSeconds: number, sample: Sample): number {
   return sample.operations === 0 ? 0 : (cpuSeconds * 1e6) / sample.operations;
 }
 
-/** A head, and a line for each verdict. */
+/** Returns a header row, followed by one row per verdict. */
 export function verdictCells(verdicts: readonly Verdict[]): string[][] {
   const lines = verdicts.map(({ what, measured, better, limit, goal, state }) => [
     what,
@@ -116,20 +116,20 @@ export function verdictCells(verdicts: readonly Verdict[]): string[][] {
     String(goal ?? ''),
     state,
   ]);
-  return [['figure', 'measured', 'target', 'goal', 'verdict'], ...lines];
+  return [['Measurement', 'Result', 'Target', 'Goal', 'Status'], ...lines];
 }
 
 export function verdictTable(verdicts: readonly Verdict[]): string {
   return align(verdictCells(verdicts));
 }
 
-/** What the systems in these rows are. */
+/** Describes the systems that appear in these rows. */
 export function systemsText(rows: readonly Row[]): string {
   const names = [...new Set(rows.map((row) => row.system))];
   return align(names.map((name) => [name, SYSTEMS[name] ?? '']));
 }
 
-/** Columns as wide as their widest cell; the last one isn't padded. */
+/** Pads each column except the last to the width of its widest cell. */
 export function align(lines: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const line of lines) line.forEach((cell, i) => (widths[i] = Math.max(widths[i] ?? 0, cell.length)));

@@ -1,8 +1,8 @@
 /**
- * What can be measured: one row per system, load and shape (clients x commands that each keeps open). Pure data.
+ * The benchmark rows: one per system, load and shape (clients x pipeline depth). Pure data.
  *
- * A turn is one start of a system on the otherwise idle machine; all rows of a turn use that start. Rows marked `once`
- * are taken in the first round only.
+ * A turn is one start of a system on the otherwise idle machine, and all of a turn's rows share that start. Rows marked
+ * `once` are measured only in the first round.
  */
 import { YCSB_LOADS, type YcsbLoad } from '../load/ycsb.js';
 
@@ -34,7 +34,7 @@ export interface Row {
   readonly turn: Turn;
   readonly load: Load;
   readonly clients: number;
-  /** Commands that a client has open at once. */
+  /** The number of commands that each client has in flight. */
   readonly pipeline: number;
   /** The fixed rate of an open loop; 0 for a closed loop. */
   readonly perSecond: number;
@@ -43,29 +43,29 @@ export interface Row {
   readonly once: boolean;
 }
 
-/** The system's part of a row's id, and who talks to whom there. */
+/** A description of each system, keyed by the first part of a row's id. */
 export const SYSTEMS: Readonly<Record<string, string>> = {
-  floor: 'the floor: 3 minimal Node.js processes that replicate and sync, with all clients at one',
+  floor: 'the floor: 3 minimal Node.js processes that replicate and sync, with all clients connected to one',
   etcd: 'etcd, 3 members, clients spread over the members',
   redis: 'Redis, one process, AOF with fsync always',
-  memcached: 'memcached with four threads: no disk, no replicas; own generator',
-  map: 'Quorate, 3 nodes, redis-benchmark --cluster (one slot for each node: 3 shards of 16 work)',
-  spread: 'Quorate, 3 nodes, own generator with the slot map, keys over all 16 shards',
-  oneshard: 'Quorate, 3 nodes, one shard, own generator: all commands are of one order, at one leader',
-  leader: 'Quorate, 3 nodes, one shard, redis-benchmark at its leader',
-  acl: 'Quorate, 3 nodes, as `spread`, for a user with rules for commands, three patterns of keys, and quotas',
-  unsampled: 'Quorate, 3 nodes, as `spread`, with the setting `keys.sampling` off',
-  tls: 'Quorate, 3 nodes, as `spread`, with TLS for the clients and between the nodes',
-  node: 'Quorate, 3 nodes, all clients at one node, which forwards two thirds of the keys',
-  grpc: 'Quorate, 3 nodes, unary gRPC calls from the generator of `etcd` (Go), clients spread over the nodes',
-  grpcjs: 'Quorate, 3 nodes, as `grpc`, from Node.js with grpc-js, which costs more than the nodes do',
+  memcached: 'memcached with four threads, no disk and no replicas; our own load generator',
+  map: 'Quorate, 3 nodes, redis-benchmark --cluster (one slot per node, so only 3 of 16 shards are busy)',
+  spread: 'Quorate, 3 nodes, our own load generator with the slot map, keys in all 16 shards',
+  oneshard: 'Quorate, 3 nodes, one shard, our own load generator; a single leader orders all commands',
+  leader: 'Quorate, 3 nodes, one shard, redis-benchmark connected to the leader',
+  acl: 'Quorate, 3 nodes, like `spread`, as a user with command rules, three key patterns and quotas',
+  unsampled: 'Quorate, 3 nodes, like `spread`, with `keys.sampling` off',
+  tls: 'Quorate, 3 nodes, like `spread`, with TLS for clients and between nodes',
+  node: 'Quorate, 3 nodes, all clients connected to one node, which forwards two thirds of the commands',
+  grpc: 'Quorate, 3 nodes, unary gRPC calls from the same Go generator as `etcd`, clients spread over the nodes',
+  grpcjs: 'Quorate, 3 nodes, like `grpc`, but from Node.js with grpc-js, which uses more CPU than the nodes',
   sdk: 'Quorate, 3 nodes, the SDK: gRPC streams with the shard map',
   ioredis:
-    'Redis as in `redis`, and the load of `sdk` through one connection of ioredis with auto-pipelining',
+    'the `redis` server with the `sdk` workload, over one ioredis connection with auto-pipelining',
   single: 'Quorate, one node, one replica, fsync',
-  idle: 'Quorate, 1,000 shards without load: one node, then three; and how soon all are led again after a kill -9',
+  idle: 'Quorate, 1,000 idle shards on one node, then on three; also the time to elect new leaders after a kill -9',
   transfer:
-    'Quorate, 3 nodes, 64 clients: the longest pause of a writer while its leader is moved to and fro',
+    'Quorate, 3 nodes, 64 clients: the longest write pause during leadership transfers',
   failover: 'Quorate, 3 nodes, kill -9 of each in turn under load',
 };
 
@@ -152,7 +152,7 @@ export const ROWS: readonly Row[] = [
   ...floorShapes('single', 'single').filter(({ load }) => load === 'writes'),
   { ...row('idle', 'idle', 'other', 0, 0), id: 'idle.1000-shards', once: true },
   { ...row('idle', 'idle3', 'other', 0, 0), id: 'idle.3x1000', once: true },
-  // Last of its turn: a node is gone then.
+  // This row must be the last in its turn, because it kills a node.
   { ...row('idle', 'idle3', 'other', 0, 0), id: 'idle.node-killed', once: true },
   { ...row('transfer', 'transfer', 'other', 64, 1), id: 'transfer.leader-moved' },
   { ...row('failover', 'failover', 'other', 0, 0), id: 'failover.leader-killed', once: true },
@@ -168,9 +168,9 @@ export type Selection =
   | { readonly ok: false; readonly problem: string };
 
 /**
- * Rows that `--only` asks for. Words name systems, loads, shapes or whole rows; words of one kind add up, kinds narrow
- * each other: `map,etcd,writes` is the writes of both. `sdk` brings `ioredis` along, and `ycsb` stands for its six loads.
- * Without words, all rows.
+ * Returns the rows selected by `--only`. Each word names a system, a load, a shape or a whole row. Words of the same
+ * kind are combined with OR, and different kinds with AND, so `map,etcd,writes` selects the writes of both systems.
+ * `sdk` also selects `ioredis`, and `ycsb` stands for its six loads. With no words, all rows are selected.
  */
 export function selectRows(all: readonly Row[], words: readonly string[]): Selection {
   const known = {
@@ -204,7 +204,7 @@ export function selectRows(all: readonly Row[], words: readonly string[]): Selec
         has(asked.shape, shapeOf(row))),
   );
   if (rows.length === 0)
-    return { ok: false, problem: `--only ${words.join(',')}: no row is all of that; see --list` };
+    return { ok: false, problem: `--only ${words.join(',')}: no row matches all of these; see --list` };
   return { ok: true, rows };
 }
 

@@ -6,7 +6,7 @@ export interface Figure {
 }
 
 export interface Sample {
-  /** Operations that were answered without an error, and in how many seconds. */
+  /** The number of operations that succeeded within `seconds`. */
   readonly operations: number;
   readonly seconds: number;
   readonly perSecond: number;
@@ -16,11 +16,11 @@ export interface Sample {
   readonly clientCpuSeconds: number;
   readonly serverCpuSeconds: number;
   readonly errors: number;
-  /** What a reader has to know about this figure. */
+  /** Caveats to print with this result. */
   readonly notes: readonly string[];
-  /** For rows that are one figure (`failover`, `idle`); with its unit. */
+  /** The result of a row that measures a single value instead of throughput (`failover`, `idle`). */
   readonly figure?: Figure;
-  /** Further figures of such a row. */
+  /** Any additional values of such a row. */
   readonly moreFigures?: readonly Figure[];
   /** For a paced run: the target rate. */
   readonly offeredPerSecond?: number;
@@ -51,12 +51,12 @@ export class Results {
     return this.refusals.get(rowId) ?? [];
   }
 
-  /** A row's samples by the number of their round, from 0. */
+  /** A row's samples, keyed by round number (from 0). */
   rounds(rowId: string): ReadonlyMap<number, Sample> {
     return this.samples.get(rowId) ?? new Map<number, Sample>();
   }
 
-  /** One figure of a row, by round. */
+  /** One value from each of a row's samples, keyed by round number. */
   byRound(rowId: string, pick: (sample: Sample) => number): ReadonlyMap<number, number> {
     const rounds = this.samples.get(rowId) ?? new Map<number, Sample>();
     return new Map([...rounds].map(([round, sample]) => [round, pick(sample)]));

@@ -14,7 +14,7 @@ export interface Spread {
 
 /** The middle value, or the mean of the two middle values. Throws on an empty list. */
 export function median(values: readonly number[]): number {
-  if (values.length === 0) throw new Error('no median of nothing');
+  if (values.length === 0) throw new Error('cannot take the median of an empty list');
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;
   const upper = sorted[middle] as number;
@@ -23,7 +23,7 @@ export function median(values: readonly number[]): number {
 
 /** The smallest value that at least this share of all values doesn't exceed (`share` in 0..1). */
 export function quantile(values: readonly number[], share: number): number {
-  if (values.length === 0) throw new Error('no quantile of nothing');
+  if (values.length === 0) throw new Error('cannot take a quantile of an empty list');
   const sorted = [...values].sort((a, b) => a - b);
   const at = Math.min(sorted.length - 1, Math.max(0, Math.ceil(share * sorted.length) - 1));
   return sorted[at] as number;
@@ -55,8 +55,8 @@ export function ratioOf(
 }
 
 /**
- * How many operations take about `seconds` at this rate: at least one full window of every client, and never more
- * than `countMax`, so that a wrong rate can't make a run endless.
+ * Returns how many operations take about `seconds` at this rate. The count is at least `window`, the total in flight
+ * across all clients, and at most `countMax`, so that a wrong rate can't make a run endless.
  */
 export function planCount(perSecond: number, seconds: number, window: number, countMax = 20_000_000): number {
   const wanted = Number.isFinite(perSecond) ? Math.round(perSecond * seconds) : window;

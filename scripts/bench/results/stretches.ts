@@ -10,10 +10,10 @@ export interface Stretch {
   readonly p99Ms: number;
   /** The p99 as a multiple of the preceding quiet interval's p99. */
   readonly besideQuiet: number;
-  /** The same two figures for writes only. */
+  /** The same two values for writes only. */
   readonly writesP99Ms: number;
   readonly writesBesideQuiet: number;
-  /** The longest that one command took, from when it was due. */
+  /** The highest latency of any command, measured from its scheduled time. */
   readonly slowestMs: number;
   /** The longest time in which no write at all was acknowledged. */
   readonly pauseMs: number;
@@ -26,9 +26,9 @@ const HEADER = [
   'operations/s',
   'p50 ms',
   'p99 ms',
-  'beside quiet',
+  'vs. quiet',
   'p99 of writes ms',
-  'beside quiet',
+  'vs. quiet',
   'slowest command ms',
   'longest time without a write ms',
   'errors',
@@ -36,7 +36,7 @@ const HEADER = [
 
 export class Stretches {
   readonly rows: Stretch[] = [];
-  /** p99 of the last quiet stretch, of all commands and of writes. */
+  /** The last quiet interval's p99, for all commands and for writes only. */
   private quiet: { readonly p99Ms: number; readonly writesP99Ms: number } | null = null;
 
   constructor(private readonly load: CheckedLoad) {
@@ -82,7 +82,7 @@ export class Stretches {
     const { violations } = this.load;
     for (const violation of violations.slice(0, 10)) console.log(`VIOLATION ${violation}`);
     const isGood = violations.length === 0;
-    console.log(isGood ? 'nothing lost, nothing repeated, no stale read' : `${violations.length} violations`);
+    console.log(isGood ? 'no lost writes, duplicate writes or stale reads' : `${violations.length} violations`);
     return isGood;
   }
 }
@@ -104,7 +104,7 @@ function describe(row: Stretch): string {
   return `| ${figures.join(' | ')} |`;
 }
 
-/** Several runs of the same stretches, each on a cluster of its own: a line for each stretch. */
+/** Summarizes several runs of the same intervals, with one line per interval. Each run used its own cluster. */
 export function summarize(runs: readonly (readonly Stretch[])[]): string[] {
   const beside = (i: number, ratio: (row: Stretch) => number): string => {
     const { median, low, high } = spreadOf(runs.map((rows) => (rows[i] ? ratio(rows[i]) : Number.NaN)));

@@ -1,12 +1,15 @@
-/** The targets for speed, and the figures that they judge. Most are ratios to the floor (systems/floor-node.mjs). Pure. */
+/**
+ * The performance targets, and the results that are checked against them. Most are ratios to the floor
+ * (systems/floor-node.mjs). Pure.
+ */
 import { perOperationUs } from './report.js';
 import { ROWS, type Row } from './rows.js';
 import type { Results, Sample } from './samples.js';
 import { median, ratioOf } from './statistics.js';
 
 /**
- * Numbers by name. A row has `ROW` (its rate), `ROW.p50`, `ROW.p99` and `ROW.cpu`. `FIGURE/SYSTEM` is the median of its ratios,
- * within rounds, to the same figure of that system. The suite `fill` has names of its own.
+ * Results by name. A row has `ROW` (its rate), `ROW.p50`, `ROW.p99` and `ROW.cpu`. `FIGURE/SYSTEM` is the median
+ * per-round ratio to the same result of that system. The `fill` suite defines its own names.
  */
 export type Figures = Readonly<Record<string, number>>;
 
@@ -24,7 +27,7 @@ export interface Verdict extends Target {
   readonly state: 'goal reached' | 'reached' | 'missed' | 'not measured';
 }
 
-/** The loads that are compared with the floor, by the end of their rows' ids. */
+/** The loads that are compared with the floor, keyed by row id suffix. */
 export const FLOOR_LOADS = {
   'writes.64x1': 'writes, 64 clients',
   'writes.64x16': 'writes, 64 clients, pipeline 16',
@@ -36,7 +39,7 @@ export const FLOOR_LOADS = {
 
 const PAIRED_LOADS = [...Object.keys(FLOOR_LOADS), 'mix.1000-per-second', 'mix.5000-per-second'];
 
-/** The rows of the suite `targets`. Those of a set are compared with each other. */
+/** The rows of the `targets` suite. Rows in the same set are compared with each other. */
 export const TARGET_ROW_SETS: readonly (readonly Row[])[] = [
   ...PAIRED_LOADS.map((load) => ['floor', 'node', 'leader', 'single'].map((system) => `${system}.${load}`)),
   ['sdk.mix.64x16', 'spread.mix.64x16'],
@@ -71,7 +74,7 @@ export const TARGETS: readonly Target[] = [
   atMost('fill: bytes rewritten by compactions per byte of log', 'fill.compacted', 0.1),
   atLeast('fill: rate / rate on a small cluster', 'fill.rate/small', 0.7, 0.9),
   atMost('restart: CPU time / Redis', 'restart.cpu/redis', 1, 0.5),
-  atMost('memory of a node: bytes per key, beyond key and value', 'memory.per-key', 67, 30),
+  atMost('node memory: overhead in bytes per key', 'memory.per-key', 67, 30),
 ];
 
 const MEASURES: Readonly<Record<string, (sample: Sample) => number>> = {
@@ -81,7 +84,7 @@ const MEASURES: Readonly<Record<string, (sample: Sample) => number>> = {
   '.cpu': (sample) => perOperationUs(sample.serverCpuSeconds, sample),
 };
 
-/** The systems that a system's rows are divided by. */
+/** For each system, the systems that its ratios are computed against. */
 const DIVISORS: Readonly<Record<string, readonly string[]>> = {
   node: ['floor', 'single'],
   leader: ['floor'],

@@ -1,4 +1,4 @@
-/** Measures what a SET and a GET cost while one thing grows: the keys, the shards, or the size of the values. */
+/** Measures the cost of a SET and a GET as one parameter grows: the key count, the shard count, or the value size. */
 import { inFolder, loopbackAddresses, say, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { keyName } from '../load/random.js';
@@ -19,10 +19,10 @@ export const SIZES: Readonly<Record<Axis, readonly number[]>> = {
 
 const USUAL = { keys: 20_000, valueBytes: 32, clients: 24, pipeline: 32 };
 type Work = typeof USUAL;
-/** With large values there are fewer keys, and fewer commands open. */
+/** These limits reduce the number of keys and of commands in flight when values are large. */
 const DATA_BYTES_MAX = 64 * KIB * KIB;
 const OPEN_BYTES_MAX = 6 * KIB * KIB;
-/** A new node compiles its code during its first commands. On a quiet machine one run has that many. */
+/** A new node compiles its code during its first commands. On a quiet machine, one run reaches this command count. */
 const WARM_UP = { commands: 150_000, seconds: 2.5, runsMax: 3 };
 const FILL_BYTES = 64 * KIB;
 const FILL_CONNECTIONS = 4;
@@ -31,7 +31,10 @@ export function measureCurve(context: BenchContext, axis: Axis, sizes: readonly 
   return { keys: measureKeys, shards: measureShards, values: measureValues }[axis](context, sizes);
 }
 
-/** One node, since three on one machine would take too long for ten million keys. It keeps the keys of the point before. */
+/**
+ * Uses a single node, because three on one machine would take too long for ten million keys. Each point adds to the
+ * previous point's keys.
+ */
 function measureKeys(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
   return withNodes(
     context,
@@ -153,7 +156,7 @@ async function drive(
   return (await driveResp({ ...context, options }, row, target)).sample;
 }
 
-/** Writes the keys from `from` to below `to`, with pipelined SETs. An MSET would be a transaction across all shards. */
+/** Writes keys `from` to `to` - 1 with pipelined SETs. An MSET would be a transaction across all shards. */
 async function fill(
   { forwardPorts }: RunningQuorate,
   from: number,

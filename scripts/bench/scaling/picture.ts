@@ -1,12 +1,15 @@
-/** Draws the cost of a command against the size of the work as SVG: three charts with the same logarithmic axis of cost. Pure. */
+/**
+ * Draws a command's cost against the workload's size as an SVG with three charts that share a logarithmic cost axis.
+ * Pure.
+ */
 
 export const AXES = ['keys', 'shards', 'values'] as const;
 export type Axis = (typeof AXES)[number];
 
 export interface Point {
-  /** Keys, shards, or bytes of a value. */
+  /** The key count, the shard count, or the value size in bytes. */
   readonly size: number;
-  /** Processor time of all nodes for one command. */
+  /** CPU time per command, summed over all nodes. */
   readonly setUs: number;
   readonly getUs: number;
   readonly setsPerSecond: number;
@@ -24,7 +27,7 @@ export type Scaling = Partial<Record<Axis, Curve>>;
 const TITLES: Readonly<Record<Axis, string>> = {
   keys: 'keys (one node)',
   shards: 'shards (three nodes)',
-  values: 'size of a value (three nodes)',
+  values: 'value size (three nodes)',
 };
 /** A colorblind-safe palette. Labels for writes go above their points. */
 const SERIES = [
@@ -55,7 +58,7 @@ export function drawScaling(scaling: Scaling): string {
   const costs = axes.flatMap(
     (axis) => scaling[axis]?.points.flatMap(({ setUs, getUs }) => [setUs, getUs]) ?? [],
   );
-  // With room for the labels above and below.
+  // Leave space for the labels above and below the points.
   const lowest = Math.floor(Math.log10(Math.min(...costs)) - 0.3);
   const highest = Math.ceil(Math.log10(Math.max(...costs)) + 0.2);
   const yOf = (us: number): number => TOP + (CHART_HEIGHT * (highest - Math.log10(us))) / (highest - lowest);
@@ -64,7 +67,7 @@ export function drawScaling(scaling: Scaling): string {
   const width = LEFT + AXES.length * (CHART_WIDTH + GAP);
   const notesY = TOP + CHART_HEIGHT + 66;
   const height = notesY + 15 * notes.length;
-  const title = 'Processor time of all nodes for one command, in microseconds';
+  const title = 'CPU time per command across all nodes, in microseconds';
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" role="img" font-family="sans-serif" font-size="12" text-anchor="middle">`,
     `<title>${title}</title>`,

@@ -21,17 +21,18 @@ import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- backup [options]
 
-Backs up three nodes, restores the backup into three new ones, and compares their p99 latency without and during a backup.
+Backs up a three-node cluster, restores the backup into a new cluster, and compares p99 latency with and without a
+backup in progress.
 
-  --keys N      keys, with values of 128 bytes (default 1000000)
-  --rounds N    pairs of measurements without and during a backup (default 5); 0 measures only the restore
-  --rate SIZE   the backup's rate limit (default: that of quorate backup create)
+  --keys N      number of keys, each with a 128-byte value (default 1000000)
+  --rounds N    pairs of measurements with and without a backup (default 5); 0 measures only the restore
+  --rate SIZE   the backup's rate limit (default: the same as quorate backup create)
 
-Exit codes: 0 every key was restored; 1 otherwise; 2 usage.`;
+Exit codes: 0 every key was restored; 1 otherwise; 2 usage error.`;
 
 const FILL_KEYS = 2000;
 const WARM_SECONDS = 1.5;
-/** A load generator takes about this long to start, and the command a little less. */
+/** A load generator takes about this long to start, and the backup command slightly less. */
 const START_MS = 1500;
 const STEP_MS_MAX = 600_000;
 
@@ -67,7 +68,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
 }
 
 interface Cost {
-  /** From the start of the command to its end. */
+  /** The command's wall-clock duration. */
   readonly seconds: number;
   readonly text: string;
 }
@@ -83,7 +84,7 @@ async function quorate(
   const { cpuSeconds } = await children.run(`quorate ${words[0]}`, command, STEP_MS_MAX, scratch);
   const seconds = (performance.now() - beganMs) / 1000;
   const cpu = `${cpuSeconds.toFixed(1)} s in the command, ${(cpuSecondsOf(pids) - cpuBefore).toFixed(1)} s in the nodes`;
-  return { seconds, text: `${seconds.toFixed(1)} s (processor: ${cpu})` };
+  return { seconds, text: `${seconds.toFixed(1)} s (CPU: ${cpu})` };
 }
 
 async function withRedis<T>(
@@ -108,7 +109,7 @@ async function fill({ options }: BenchContext, redis: Redis): Promise<void> {
   }
 }
 
-/** Writes by 48 clients that know the shards. `perSecond` 0: as many as are answered. */
+/** Runs writes from 48 cluster-aware clients. If `perSecond` is 0, they write as fast as possible. */
 async function load(
   context: BenchContext,
   { movedPorts, pids }: RunningQuorate,

@@ -21,7 +21,7 @@ import { runTurn } from '../turns.js';
 
 export { HELP } from '../options.js';
 
-/** `--quick` promises less than 90 s: what has not begun by then is left out. */
+/** `--quick` must finish within 90 s, so rows that haven't started by this time are skipped. */
 const QUICK_MS_MAX = 75_000;
 const ROUNDS_FOR_FIGURES = 5;
 
@@ -39,7 +39,7 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
   });
 }
 
-/** Reads the command line, and calls `measure` with the selected rows that this machine has the tools for. */
+/** Parses the command line, and calls `measure` with the selected rows whose tools are installed. */
 export async function withRows(
   defaults: BenchContext,
   args: readonly string[],
@@ -72,7 +72,7 @@ export async function withRows(
   );
 }
 
-/** What `--only` chooses from. */
+/** The rows that `--only` selects from. */
 function rowsOf({ docs, quick, only }: Options): readonly Row[] {
   if (docs) return docsRows();
   return quick && only.length === 0 ? ROWS.filter((row) => row.quick) : ROWS;
@@ -86,7 +86,7 @@ async function runRound(
 ): Promise<void> {
   const { rounds, quick } = context.options;
   say(
-    `round ${round + 1} of ${rounds}, ${Math.round((performance.now() - startedMs) / 1000)} s after the start`,
+    `round ${round + 1} of ${rounds}, ${Math.round((performance.now() - startedMs) / 1000)} s elapsed`,
   );
   const hasTime = (): boolean =>
     !context.children.isClosed && (!quick || performance.now() - startedMs < QUICK_MS_MAX);
@@ -94,7 +94,7 @@ async function runRound(
     const ofTurn = rows.filter((row) => row.turn === turn && (round === 0 || !row.once));
     if (ofTurn.length === 0) continue;
     if (!hasTime()) {
-      for (const row of ofTurn) results.refuse(row.id, `round ${round + 1} left out: the time was over`);
+      for (const row of ofTurn) results.refuse(row.id, `round ${round + 1} skipped: the time limit was reached`);
       continue;
     }
     await runTurn(
@@ -105,7 +105,7 @@ async function runRound(
   }
 }
 
-/** Rows whose peer isn't installed are named and left out. */
+/** Reports and skips the rows that need a tool that isn't installed. */
 async function withoutWhatIsMissing(
   asked: readonly Row[],
   { root, children }: BenchContext,
@@ -113,7 +113,7 @@ async function withoutWhatIsMissing(
   let rows = asked;
   const leaveOut = (why: string, isOut: (row: Row) => boolean): void => {
     if (!rows.some(isOut)) return;
-    say(`left out: ${[...new Set(rows.filter(isOut).map((row) => row.system))].join(', ')}: ${why}`);
+    say(`skipping ${[...new Set(rows.filter(isOut).map((row) => row.system))].join(', ')}: ${why}`);
     rows = rows.filter((row) => !isOut(row));
   };
   let etcdload: string | null = null;
@@ -136,7 +136,7 @@ async function withoutWhatIsMissing(
   return { rows, etcdload };
 }
 
-/** Prints the results, and writes the file of `--json`. */
+/** Prints the results, and writes them to the `--json` file if one was given. */
 export function report(
   options: Options,
   conditions: ReturnType<typeof readConditions>,
@@ -150,7 +150,7 @@ export function report(
 function reportOf(options: Options, rows: readonly Row[], results: Results): string {
   const rough =
     options.rounds < ROUNDS_FOR_FIGURES || options.quick
-      ? `\nROUGH: ${options.rounds} rounds of ${options.seconds} s a row; figures to quote come from 5 rounds or more.`
+      ? `\nROUGH: ${options.rounds} rounds of ${options.seconds} s per row; use at least 5 rounds for results that you quote.`
       : '';
   return [
     '',
@@ -159,7 +159,7 @@ function reportOf(options: Options, rows: readonly Row[], results: Results): str
     rowTable(rows, results),
     '',
     verdictTable(judgeMeasured(figuresOf(results))),
-    `${rough}\nRatios are medians of the ratios within rounds. ${Math.round((performance.now() - startedMs) / 1000)} s in all.`,
+    `${rough}\nEach ratio is the median of the per-round ratios. Total time: ${Math.round((performance.now() - startedMs) / 1000)} s.`,
   ].join('\n');
 }
 

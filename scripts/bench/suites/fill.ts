@@ -11,20 +11,20 @@ import { judgeMeasured, type Figures } from '../results/targets.js';
 
 export const HELP = `npm run bench -- fill [options]
 
-Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of 16. It has four parts:
+Fills a 16-shard cluster through one node, with 64 clients and a pipeline of 16. The suite has four parts:
 
-  counts   bytes written per byte of log, by kind of file; needs strace, but no quiet machine
-  times    the rate of the fill, and the CPU time of one node to restart after it, next to Redis
-  stalls   the longest turn of a node's event loop during the fill, in CPU time
-  memory   the memory of a node per key, at 1,000,000 small keys
+  counts   bytes written per byte of log, by kind of file; needs strace, and also works on a busy machine
+  times    the fill's write rate, and the CPU time to restart one node afterward, compared with Redis
+  stalls   the longest event loop iteration during the fill, in CPU time
+  memory   a node's memory use per key, with 1,000,000 small keys
 
-  --only PARTS      separated by commas (default: all)
-  --keys N          (default 4000000)
-  --value-bytes N   (default 400)
+  --only PARTS      the parts to run, separated by commas (default: all)
+  --keys N          number of keys (default 4000000)
+  --value-bytes N   size of each value (default 400)
   --nodes N         1 or 3 (default 3)
-  --docs            save the figures, and update docs/reference/benchmarks.md; only with the default sizes
+  --docs            save the results and update docs/reference/benchmarks.md; requires the default sizes
 
-Exit codes: 0 measured; 1 a count is over its limit, or the run failed; 2 usage.`;
+Exit codes: 0 success; 1 a count is over its limit, or the run failed; 2 usage error.`;
 
 const PARTS = { counts: countWrites, times: timeFill, stalls: measureStalls, memory: measureMemory };
 type Part = keyof typeof PARTS;

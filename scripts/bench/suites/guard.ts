@@ -23,22 +23,22 @@ const OPTIONS = {
 
 export const HELP = `npm run bench -- guard [options]
 
-Builds another commit, and measures it and this checkout in turns, each on a new cluster of three nodes that was warmed
-up. For each row the median of the ratios within rounds has to be within both bounds. It takes a quarter of an hour or more.
+Builds another commit (the base), and measures it and this checkout alternately, each on a new, warmed-up cluster of
+three nodes. For every row, the median per-round ratio must be within both limits. This takes at least 15 minutes.
 
-  --base COMMIT         what to compare with (default ${OPTIONS.base.default})
-  --base-program FILE   a quorate.js that is built already, instead of a commit
-  --cpu-max RATIO       the servers' processor time for a command, to that of the base (default ${OPTIONS['cpu-max'].default})
-  --rate-min RATIO      commands a second, to those of the base (default ${OPTIONS['rate-min'].default})
-  --rounds N            (default ${OPTIONS.rounds.default})
-  --seconds N           for each row (default ${OPTIONS.seconds.default})
-  --only WORDS          rows of the cluster, as for the suite compare (default ${OPTIONS.only.default})
-  --json                the last line has the verdicts as JSON
+  --base COMMIT         the commit to compare with (default ${OPTIONS.base.default})
+  --base-program FILE   compare with a prebuilt quorate.js instead of a commit
+  --cpu-max RATIO       highest allowed server CPU time per command, relative to the base (default ${OPTIONS['cpu-max'].default})
+  --rate-min RATIO      lowest allowed throughput, relative to the base (default ${OPTIONS['rate-min'].default})
+  --rounds N            number of rounds (default ${OPTIONS.rounds.default})
+  --seconds N           how long each row is measured (default ${OPTIONS.seconds.default})
+  --only WORDS          select cluster rows, as in the compare suite (default ${OPTIONS.only.default})
+  --json                print the verdicts as JSON on the last line
 
   npm run bench -- guard --base main
-  npm run bench -- guard --base HEAD --only sdk.mix.64x16     # what uncommitted changes do to the SDK
+  npm run bench -- guard --base HEAD --only sdk.mix.64x16     # how uncommitted changes affect the SDK
 
-Exit codes: 0 within the bounds; 1 past one, or not measured; 2 usage.`;
+Exit codes: 0 within the limits; 1 a limit was exceeded, or a row wasn't measured; 2 usage error.`;
 
 export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({ args, options: OPTIONS });
@@ -65,7 +65,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   }
   const verdicts = selection.rows.map(({ id }) => judgeRow(id, ours.results, base.results, rounds, bounds));
   say(
-    `\nThis checkout to the base, median (lowest to highest) of ${rounds} rounds:\n${describeVerdicts(verdicts)}`,
+    `\nThis checkout relative to the base, median (lowest to highest) of ${rounds} rounds:\n${describeVerdicts(verdicts)}`,
   );
   if (values.json) say(JSON.stringify({ bounds, verdicts }));
   return exitCodeOf(verdicts);

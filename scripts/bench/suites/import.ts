@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- import`: how long `quorate import` takes for an RDB file, `quorate follow` for its first copy, and `quorate export`.
- * Each cluster has three nodes on this machine, with fsync.
+ * `npm run bench -- import`: times `quorate import` of an RDB file, the initial copy of `quorate follow`, and `quorate
+ * export`. Each cluster has three nodes on this machine, with fsync.
  */
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -16,12 +16,12 @@ import { ChangingCluster } from '../systems/changing-cluster.js';
 
 export const HELP = `npm run bench -- import [options]
 
-Times quorate import of an RDB file, quorate export, and the first copy of quorate follow, on clusters of three nodes.
+Times quorate import of an RDB file, quorate export, and the first copy of quorate follow, on three-node clusters.
 
-  --keys N    (default 1000000)
-  --bytes N   of each value (default 100)
+  --keys N    number of keys (default 1000000)
+  --bytes N   size of each value (default 100)
 
-Exit codes: 0 measured; 1 failed; 2 usage.`;
+Exit codes: 0 success; 1 failure; 2 usage error.`;
 
 const PROGRAM = path.resolve('dist/bin/quorate.js');
 

@@ -1,4 +1,4 @@
-/** `npm run bench -- large`: what large values do to a cluster of three nodes, and to its other clients. */
+/** `npm run bench -- large`: how large values affect a three-node cluster and its other clients. */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -14,18 +14,18 @@ import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- large [options]
 
-Clients write and read large values as fast as three nodes take them, while one more client writes small values.
-For each size it prints what the large values cost, what the small writes waited, the longest delay of an event
-loop, and the elections.
+Clients write and read large values as fast as three nodes allow, while another client writes small values. For each
+size, prints the cost of the large commands, the latency of the small commands, the longest event loop delay, and the
+number of elections.
 
-  --mib SIZES      sizes of the values in MiB, separated by commas (default 1,4,8)
+  --mib SIZES      value sizes in MiB, separated by commas (default 1,4,8)
   --clients N      clients with large values, spread over the nodes; every fourth command is a read (default 6)
-  --seconds N      for each size (default 15)
-  --profiles DIR   the nodes write CPU profiles to DIR, for Chrome's developer tools
-  --program FILE   quorate.js to measure, instead of this checkout's build
-  --json           one line of JSON for each size
+  --seconds N      how long each size is measured (default 15)
+  --profiles DIR   write the nodes' CPU profiles to DIR, for Chrome DevTools
+  --program FILE   the quorate.js to measure, instead of this checkout's build
+  --json           print one line of JSON for each size
 
-Exit codes: 0 no leader was lost and no command failed; 1 otherwise; 2 usage.`;
+Exit codes: 0 no election occurred and no command failed; 1 otherwise; 2 usage error.`;
 
 const MIB = 1024 * 1024;
 const KEYS = 32;
@@ -69,7 +69,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
 interface Figures {
   readonly mib: number;
   readonly perSecond: number;
-  /** The processor time that all three nodes take for one large command. */
+  /** CPU time per large command, summed over all three nodes. */
   readonly cpuMs: number;
   readonly smallP50Ms: number;
   readonly smallMaxMs: number;
@@ -110,7 +110,7 @@ async function measure(
   };
 }
 
-/** One command after the other until `endMs`. Values of different sizes have different keys. */
+/** Sends commands one at a time until `endMs`. Values of different sizes use different keys. */
 function runClient(address: string, seed: number, value: Buffer, endMs: number, tally: Tally): Promise<void> {
   const dice = new Dice(seed);
   const socket = openSocket(address, '');
@@ -144,9 +144,9 @@ function runClient(address: string, seed: number, value: Buffer, endMs: number, 
 function describe(figures: Figures): string {
   const { mib, perSecond, cpuMs, smallP50Ms, smallMaxMs, loopDelayMaxMs, elections, errors } = figures;
   return (
-    `${mib} MiB: ${perSecond.toFixed(1)}/s, ${cpuMs.toFixed(0)} ms of processor time each; ` +
+    `${mib} MiB: ${perSecond.toFixed(1)}/s, ${cpuMs.toFixed(0)} ms of CPU time each; ` +
     `small commands p50 ${smallP50Ms.toFixed(0)} ms, at most ${smallMaxMs.toFixed(0)} ms; ` +
-    `longest delay of a loop ${loopDelayMaxMs.toFixed(0)} ms; ${elections} elections; ${errors} errors` +
+    `longest event loop delay ${loopDelayMaxMs.toFixed(0)} ms; ${elections} elections; ${errors} errors` +
     (errors === 0 ? '' : `, the first: ${figures.firstError}`)
   );
 }

@@ -10,16 +10,20 @@ import { hasTool } from '../processes/children.js';
 
 export const HELP = `npm run bench -- memory [options]
 
-Bytes that the table takes for each key besides key (16 bytes) and value (32), versions included: resident memory
-after, less before, less keys and values, in a fresh process each; fresh, and after as many overwrites as keys, a fifth
-deleted, and an idle time. Beside a Map<string, Buffer>, redis-server and a whole node. Then get and set beside the Map
-(CPU time), and the longest single steps.
+Measures the table's memory overhead per key, including versions. The overhead is the growth of a new process's resident
+memory, minus the keys (16 bytes each) and values (32 bytes each). The suite has four parts:
 
-  --keys N     keys (default 1000000)
-  --only WORDS memory, servers, speed, steps; separated by commas (default all)
-  --json       the last line is {"overhead_bytes_per_key":…,"with_expiry":…,"live_node":…}; null for what wasn't measured
+  memory    the table and a Map<string, Buffer>, both right after filling ("fresh"), and after as many overwrites as
+            there are keys, deleting a fifth of the keys, and idle maintenance ("used")
+  servers   a complete node and redis-server (skipped if it isn't installed)
+  speed     CPU time of get and set, compared with the Map
+  steps     the longest single table operations
 
-redis-server is Debian's; where it is missing its row says so. Exit codes: 0 measured; 1 failed; 2 usage.`;
+  --keys N       number of keys (default 1000000)
+  --only PARTS   the parts to run, separated by commas (default: all)
+  --json         print {"overhead_bytes_per_key":…,"with_expiry":…,"live_node":…} last; unmeasured values are null
+
+Exit codes: 0 success; 1 failure; 2 usage error.`;
 
 const PARTS = ['memory', 'servers', 'speed', 'steps'];
 const CASE_MS_MAX = 600_000;
@@ -38,11 +42,11 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   const keys = Math.floor(numberOption('keys', values.keys, 1000, 50_000_000));
   const parts = values.only.split(',');
   const unknown = parts.find((part) => !PARTS.includes(part));
-  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is not one of ${PARTS.join(', ')}`);
   let overhead: number | null = null;
   let withExpiry: number | null = null;
   let liveNode: number | null = null;
-  say(`${keys} keys; bytes a key besides key and value: resident (counted by the table itself)`);
+  say(`${keys} keys; overhead in bytes per key: resident (as counted by the table)`);
   if (parts.includes('memory')) {
     const one = await memoryRow(context, 'table, 1 shard', 'table', keys, 1, false);
     const sixteen = await memoryRow(context, 'table, 16 shards', 'table', keys, 16, false);
@@ -86,7 +90,7 @@ async function memoryRow(
   const counted = (bytes: number): string => ` (${bytes.toFixed(2)})`;
   const fresh = `fresh ${figures.freshBytes.toFixed(1)}${counted(figures.countedFreshBytes)}`;
   const used = `used ${figures.usedBytes.toFixed(1)}${counted(figures.countedUsedBytes)}`;
-  const busy = `before the idle time ${figures.busyBytes.toFixed(1)}`;
+  const busy = `before maintenance ${figures.busyBytes.toFixed(1)}`;
   say(`  ${name.padEnd(24)} ${fresh.padEnd(22)} ${used.padEnd(22)} ${busy}`);
   return Math.max(figures.freshBytes, figures.usedBytes);
 }
@@ -106,13 +110,13 @@ async function serverRows(context: BenchContext, keys: number): Promise<number> 
 async function speedRows(context: BenchContext, keys: number): Promise<void> {
   const table = await inProcess<SpeedFigures>(context, 'table-speed', keys, 1, false);
   const map = await inProcess<SpeedFigures>(context, 'map-speed', keys, 1, false);
-  say('CPU nanoseconds an operation: table, Map<string, Buffer>, ratio (below 1: the table is faster)');
+  say('CPU nanoseconds per operation: table, Map<string, Buffer>, ratio (below 1 means that the table is faster)');
   const row = (name: string, ours: number, theirs: number): void =>
     say(
       `  ${name.padEnd(24)} ${ours.toFixed(0).padStart(6)} ${theirs.toFixed(0).padStart(6)} ${(ours / theirs).toFixed(2)}`,
     );
   row('set, fresh', table.fillNs, map.fillNs);
-  row('get, hits at random', table.getNs, map.getNs);
+  row('get, random hits', table.getNs, map.getNs);
   row('set, overwrites', table.setNs, map.setNs);
 }
 
@@ -121,7 +125,7 @@ async function stepRows(context: BenchContext, keys: number): Promise<void> {
   for (let run = 0; run < RUNS; run++)
     runs.push(await inProcess<StepFigures>(context, 'table-steps', keys, 1, true));
   say(
-    `longest single steps, ms: each step's least of ${RUNS} runs; in the run where it took longest; with a collection`,
+    `longest single step in ms: best of ${RUNS} runs; worst of ${RUNS} runs; including a garbage collection`,
   );
   for (const name of Object.keys(runs[0] ?? {})) {
     const rows = runs.map((run) => run[name] as StepRun);

@@ -18,16 +18,17 @@ import { Stretches, summarize, type Stretch } from '../results/stretches.js';
 
 export const HELP = `npm run bench -- moves [options]
 
-Under a checked load, two nodes join, one is removed, and a shard is moved. The coordinator is killed in the middle of each.
+Adds two nodes, removes one, and moves a shard, under a load that verifies every reply. The coordinator is killed
+during each change.
 
-  --rate N      operations a second (default 5000)
-  --megabytes N of the shard that is moved by hand (default 100)
-  --only WORD   one of the changes alone: join, remove or migrate (default: one after the other)
-  --no-kills    leave the coordinator alone
-  --runs N      so many times, each with a cluster of its own, and the medians (default 1)
-  --json        last line: everything as JSON
+  --rate N        operations per second (default 5000)
+  --megabytes N   size of the shard that is moved manually (default 100)
+  --only WORD     run a single change: join, remove or migrate (default: all three in sequence)
+  --no-kills      don't kill the coordinator
+  --runs N        repeat N times, each on a new cluster, and print the medians (default 1)
+  --json          print the results as JSON after each run
 
-Exit codes: 0 nothing was lost, repeated or read stale; 1 otherwise; 2 usage.`;
+Exit codes: 0 no lost write, duplicate write or stale read; 1 otherwise; 2 usage error.`;
 
 /** The wait after a change, because checkpoints and compactions continue after the plans finish. */
 const STABLE_MEMBERSHIP_MS = 5_000;
@@ -35,7 +36,7 @@ const QUIET_MS = 10_000;
 const COUNTERS = 400;
 const VALUE_BYTES = 32 * 1024;
 const BIG_SLOT = slotOfKey(Buffer.from('{big}'));
-/** For a plan to get to its middle. */
+/** How long to wait for a plan to start moving a replica. */
 const MIDDLE_MS_MAX = 300_000;
 
 const CHANGES = ['join', 'remove', 'migrate'];
@@ -53,7 +54,7 @@ function readOptions(args: string[]) {
     },
   });
   if (values.only !== undefined && !CHANGES.includes(values.only))
-    throw new UsageError(`--only: "${values.only}" is none of ${CHANGES.join(', ')}`);
+    throw new UsageError(`--only: "${values.only}" is not one of ${CHANGES.join(', ')}`);
   return {
     ...values,
     rate: numberOption('rate', values.rate, 1, 1_000_000),
@@ -85,7 +86,7 @@ async function killCoordinator(
   if (node !== undefined) await cluster.restart(node, 'SIGKILL');
 }
 
-/** A while after the plan began. */
+/** Kills the coordinator once a plan is moving a replica. */
 async function killInTheMiddle(cluster: ChangingCluster): Promise<void> {
   const endMs = performance.now() + MIDDLE_MS_MAX;
   while (performance.now() < endMs) {
@@ -117,7 +118,7 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
   const stretches = new Stretches(load);
   const hurt = (): Promise<void> => (options['no-kills'] ? Promise.resolve() : killInTheMiddle(cluster));
   const also = options['no-kills'] ? '' : ', coordinator killed';
-  /** What a change is compared with: the same load on the same nodes, just before it. */
+  /** The baseline for a change is the same load on the same nodes, just before the change. */
   const quiet = async (nodes: number): Promise<void> => {
     await sleep(STABLE_MEMBERSHIP_MS);
     await stretches.measureQuiet(`quiet, ${nodes} nodes`, () => sleep(QUIET_MS));
@@ -139,7 +140,7 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
       );
     });
   } else {
-    // Replicas need somewhere to go.
+    // Add a fourth node, so that replicas have somewhere to move to.
     await cluster.start();
     await cluster.settled(({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 12));
   }

@@ -11,16 +11,18 @@ import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- observing [options]
 
-Two clusters of three nodes get the same load from redis-benchmark at the same time, so that whatever disturbs the machine disturbs both. One has
-the default settings, and the other has the sampling of keys and the slow log switched off. Every two seconds they change places, so that
-it doesn't matter which cluster is the faster one. Each such pair of stretches gives one ratio.
+Measures the overhead of key sampling and the slow log. Two three-node clusters get the same redis-benchmark load at
+the same time, so that noise on the machine affects both. One cluster has the default settings, and the other has both
+features turned off. They swap settings every two seconds, which cancels out any difference between the clusters. Each
+pair of intervals yields one ratio.
 
-What has no switch (events, the history of the load, traces that are off) is part of the stage "observe" of npm run bench -- profile.
+Monitoring that can't be turned off (events, load history, the checks for disabled traces) is reported as the "observe"
+stage of npm run bench -- profile.
 
-  --pairs N     for each load (default 40); a pair takes four seconds
-  --json        one line of JSON for each load
+  --pairs N   pairs of intervals per load (default 40); a pair takes four seconds
+  --json      print one line of JSON for each load
 
-Exit codes: 0 no load is shown to lose more than 2 % of its throughput; 1 otherwise; 2 usage.`;
+Exit codes: 0 no load measurably loses more than 2 % of its throughput; 1 otherwise; 2 usage error.`;
 
 const LOADS = [
   { name: 'writes.64x16', command: 'set', pipeline: 16 },
@@ -31,7 +33,7 @@ type Load = (typeof LOADS)[number];
 
 const RATE_RATIO_MIN = 0.98;
 const WARM_PAIRS = 5;
-/** A stretch is measured once all nodes have the new settings. */
+/** The wait before measuring an interval, so that all nodes have the new settings. */
 const SETTLE_MS = 600;
 const STRETCH_MS = 1200;
 const COMMANDS_MIN = 100;
@@ -60,7 +62,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
       for (const load of LOADS) {
         const { name } = load;
         const { rate, cpu } = await compare(context, [first, second], load, pairs);
-        const line = `${name}: throughput ${describe(rate)}, processor time of a command ${describe(cpu)}`;
+        const line = `${name}: throughput ${describe(rate)}, CPU time per command ${describe(cpu)}`;
         say(values.json ? JSON.stringify({ name, rate, cpu }) : line);
         hasPassed &&= rate.high >= RATE_RATIO_MIN;
       }
@@ -69,7 +71,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   );
 }
 
-/** The ratios are those of the cluster that observes to the one that doesn't. */
+/** Each ratio compares the cluster with monitoring on to the cluster with monitoring off. */
 async function compare(
   context: BenchContext,
   clusters: readonly [RunningQuorate, RunningQuorate],
@@ -142,7 +144,7 @@ async function measureStretch(
   await sleep(STRETCH_MS);
   const to = await read();
   const commands = to.commands - from.commands;
-  if (!(commands > COMMANDS_MIN)) throw new Error('the load has ended, or a cluster stands still');
+  if (!(commands > COMMANDS_MIN)) throw new Error('the load generator has exited, or a cluster is stalled');
   return {
     perSecond: (1000 * commands) / (to.atMs - from.atMs),
     cpuSecondsEach: (to.cpuSeconds - from.cpuSeconds) / commands,

@@ -5,13 +5,14 @@ import { withRows } from './compare.js';
 
 export const HELP = `npm run bench -- profile [options]
 
-Prints the CPU time of a SET and a GET in each stage, with 1, 64 and 256 clients and with 64 x 16.
+Prints the CPU time of a SET and a GET in each stage, with 1, 64 and 256 clients, and with 64 clients that pipeline
+16 commands.
 
-  --only WORDS   other rows of the cluster. For a single row, the modules and functions are printed too
+  --only WORDS   select other cluster rows; for a single row, the top modules and functions are printed too
 
---seconds, --warm-seconds, --keys, --value-bytes and --program work as in the suite compare.
+--seconds, --warm-seconds, --keys, --value-bytes and --program work as in the compare suite.
 
-Exit codes: 0 measured; 1 failed; 2 usage.`;
+Exit codes: 0 success; 1 failure; 2 usage error.`;
 
 export function run(defaults: BenchContext, args: string[]): Promise<number> {
   return withRows(defaults, ['--only', DEFAULT_PROFILE_ROWS.join(), ...args], async (context, rows) => {

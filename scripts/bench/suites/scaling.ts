@@ -1,4 +1,4 @@
-/** `npm run bench -- scaling`: what a command costs as the work grows, as figures and as a picture. */
+/** `npm run bench -- scaling`: measures and charts a command's cost as the workload grows. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -10,14 +10,14 @@ import { AXES, drawScaling, type Axis, type Scaling } from '../scaling/picture.j
 
 export const HELP = `npm run bench -- scaling [options]
 
-Measures the processor time of the servers for one SET and one GET with 10,000 to 10,000,000 keys, 1 to 1,024 shards,
-and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling.svg.
+Measures the server CPU time per SET and per GET with 10,000 to 10,000,000 keys, 1 to 1,024 shards, and values of
+16 bytes to 1 MiB. Writes the results to data/scaling.json and a chart to data/scaling.svg.
 
-  --only CURVES   keys, shards, values; separated by commas (default all). The others stay as they were measured last
-  --seconds N     for each figure (default 2)
+  --only CURVES   keys, shards or values, separated by commas (default: all); other curves keep their last results
+  --seconds N     how long each point is measured (default 2)
   --docs          write both files to docs/benchmarks instead
 
-Exit codes: 0 measured; 1 failed; 2 usage.`;
+Exit codes: 0 success; 1 failure; 2 usage error.`;
 
 export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
@@ -44,13 +44,13 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     writeFileSync(picture, drawScaling(scaling));
   }
   say(
-    `\n${path.relative(process.cwd(), picture)} is drawn, after ${Math.round(performance.now() / 1000)} s.`,
+    `\nWrote ${path.relative(process.cwd(), picture)} after ${Math.round(performance.now() / 1000)} s.`,
   );
   return 0;
 }
 
 function axisNamed(name: string): Axis {
   const axis = AXES.find((known) => known === name);
-  if (axis === undefined) throw new UsageError(`--only: "${name}" is none of ${AXES.join(', ')}`);
+  if (axis === undefined) throw new UsageError(`--only: "${name}" is not one of ${AXES.join(', ')}`);
   return axis;
 }

@@ -1,4 +1,4 @@
-/** `npm run bench -- scripts`: what a script call costs, and how long the longest requests hold the event loop. */
+/** `npm run bench -- scripts`: what a script call costs, and how long the longest requests block the event loop. */
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -16,16 +16,16 @@ import { measureLong, send } from '../load/measure-long.js';
 
 export const HELP = `npm run bench -- scripts [options]
 
-Measures on clusters of three nodes:
+Runs two parts on three-node clusters:
   calls   the nodes' CPU time for an EVALSHA of a rate limiter, with and without 40 KB of extra text
-  long    the longest requests of each kind: how long they take, the longest wait for a PING meanwhile, and elections
+  long    the longest requests of each kind: their duration, the longest PING latency during them, and elections
 
   --only PART           calls or long (default: both)
   --base COMMIT         also measure calls on that commit, in alternating rounds
-  --base-program FILE   the same with a quorate.js that is built already
-  --rounds N            rounds of calls (default 7)
+  --base-program FILE   like --base, but with a prebuilt quorate.js
+  --rounds N            number of rounds for calls (default 7)
 
-Exit codes: 0 no election; 1 otherwise; 2 usage.`;
+Exit codes: 0 no election occurred; 1 otherwise; 2 usage error.`;
 
 const CALLS = 40_000;
 const CALLS_IN_FLIGHT = 500;
@@ -97,8 +97,8 @@ async function compareCalls(
       2,
     );
   for (const { name, cpuUs } of cases) say(`${name}: ${describe(cpuUs, 1)} us of CPU per call`);
-  say(`with 40 KB of text, to without: ${ratios(long.cpuUs, short.cpuUs)} x`);
-  if (old !== null) say(`this checkout to the base: ${ratios(short.cpuUs, old.cpuUs)} x`);
+  say(`with 40 KB of text relative to without: ${ratios(long.cpuUs, short.cpuUs)} x`);
+  if (old !== null) say(`this checkout relative to the base: ${ratios(short.cpuUs, old.cpuUs)} x`);
 }
 
 async function cpuUsPerCall(cluster: RunningQuorate, text: string): Promise<number> {

@@ -11,9 +11,9 @@ import { SteadyWrites, type WriteFigures } from '../load/steady-writes.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 
 export const HELP = `npm run bench -- split [options]
-Splits the only shard of three nodes in half, while plain Redis clients write at a fixed rate:
+Splits the only shard of a three-node cluster in half, while standalone Redis clients write at a fixed rate:
   shard  the shard is full of strings, and the clients overwrite random keys in both halves
-  list   the half that moves has one long list; a client pushes to it, and a blocked client waits for another key there
+  list   the moving half has one long list; one client pushes to it, and another blocks on a second key in that half
 
 It reports the longest pause of writes to the moving slots (goal: at most 100 ms), their p99 latency before and during the
 split (goal: at most doubled), and how long the split took.
@@ -24,14 +24,14 @@ split (goal: at most doubled), and how long the split took.
   --elements N       the length of the list (default 10000000)
   --rate N           writes per second, half of them to the moving slots (default 2000)
   --copy-rate SIZE   the setting shards.copyBytesPerSecondMax, such as 8mb (default: the cluster's default)
-  --quiet-seconds N  how long the load warms up, and is then measured before the split (default 15)
+  --quiet-seconds N  length of the warm-up, and of the baseline measurement before the split (default 15)
 
-Exit codes: 0 no error, and nothing lost; 1 otherwise; 2 usage. A missed goal is printed, and doesn't change the exit code.`;
+Exit codes: 0 no errors and no data loss; 1 otherwise; 2 usage error. A missed goal is printed, but doesn't change the exit code.`;
 
 const PARTS = ['shard', 'list'];
 const PAUSE_MS_GOAL = 100;
 const P99_RATIO_GOAL = 2;
-/** The new shard gets the slots from here on. */
+/** The first slot that moves to the new shard. */
 const SPLIT_SLOT = SLOT_COUNT / 2;
 const MOVING_TAG = '{a}';
 const STAYING_TAG = '{b}';
@@ -64,7 +64,7 @@ function readOptions(args: string[]) {
     },
   });
   if (values.only !== undefined && !PARTS.includes(values.only))
-    throw new UsageError(`--only: "${values.only}" is none of ${PARTS.join(', ')}`);
+    throw new UsageError(`--only: "${values.only}" is not one of ${PARTS.join(', ')}`);
   return {
     parts: values.only === undefined ? PARTS : [values.only],
     megabytes: numberOption('megabytes', values.megabytes, 1, 1_500),
@@ -164,7 +164,7 @@ async function fillList(cluster: ChangingCluster, { elements }: Options): Promis
       const found = await call(client, 'LLEN', list);
       if (found !== length)
         problems.push(`the list has ${JSON.stringify(found)} elements instead of ${length}`);
-      // Everything that was pushed during the run, and the first and last pages of the rest.
+      // Check everything that was pushed during the run, and the first and last pages of the original list.
       const pages = [0];
       for (let first = Math.max(0, elements - LIST_BATCH); first < length; first += LIST_BATCH)
         pages.push(first);
@@ -180,7 +180,7 @@ async function fillList(cluster: ChangingCluster, { elements }: Options): Promis
   };
 }
 
-/** Prints the figures, and returns what went wrong. */
+/** Prints the results, and returns any problems. */
 async function measure(
   cluster: ChangingCluster,
   scenario: Scenario,
@@ -221,7 +221,7 @@ async function measure(
     `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.handOver?.attempts}, sealed for ${plan?.handOver?.pausedMs} ms`,
   );
   say(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
-  say(`p99: ${ratio.toFixed(2)} times that before (${verdict(ratio, P99_RATIO_GOAL)})`);
+  say(`p99: ${ratio.toFixed(2)} times its value before the split (${verdict(ratio, P99_RATIO_GOAL)})`);
   return [
     ...(plan?.state === 'done' ? [] : [`the split is ${plan?.state}: ${plan?.note}`]),
     ...moving.errors,

@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- targets`: Quorate next to the floor, in the rows that have a target. Each system is started and warmed up
- * once, and is idle while another is measured. So the two sides of a ratio are measured within seconds of each other.
+ * `npm run bench -- targets`: compares Quorate with the floor in the rows that have a target. Each system is started
+ * and warmed up once, and is idle while another is measured. So the two sides of a ratio are measured within seconds of
+ * each other.
  */
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
@@ -19,16 +20,18 @@ import { report, withRows } from './compare.js';
 
 export const HELP = `npm run bench -- targets [options]
 
-Measures Quorate with 16 shards, with one shard and on one node, next to the floor, in about seven minutes.
+Compares the floor with Quorate in three setups: 16 shards, one shard, and a single node. Takes about seven minutes.
 
-  --rounds N         (default 5)
+  --rounds N         number of rounds (default 5)
   --seconds N        how long each row is measured (default 2)
-  --warm-seconds 0   skip the round that warms up the servers
-  --only WORDS       some of the rows, as for the suite compare: --only floor,node,writes
-  --docs             save the figures, and update docs/reference/benchmarks.md
+  --warm-seconds 0   skip the warm-up round
+  --only WORDS       select rows, as in the compare suite: --only floor,node,writes
+  --docs             save the results and update docs/reference/benchmarks.md
 
---list, --json, --keys, --value-bytes and --program are as for compare. It needs redis-benchmark (Debian: redis-tools).
-Exit codes: 0 measured; 1 a row has no figure; 2 usage.`;
+--list, --json, --keys, --value-bytes and --program work as in the compare suite. Requires redis-benchmark (Debian:
+redis-tools).
+
+Exit codes: 0 success; 1 a row has no result; 2 usage error.`;
 
 interface System extends RunningSystem {
   readonly port: number;

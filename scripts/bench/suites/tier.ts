@@ -14,20 +14,21 @@ import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- tier [options]
 
-Three nodes get keys, and clients read them by a Zipf distribution, each at the node that leads its keys. Then a rule leaves
-memory for a part of the keys, the others go to disk, and the clients read again. The files of the cold tier are in the
-system's page cache, so this measures the work of the nodes, and not the disk.
+Fills three nodes, and reads the keys from their leaders with a Zipf distribution. Then a rule limits memory so that
+most keys move to disk, and the reads are repeated. The cold tier's files stay in the page cache, so this measures the
+nodes' overhead rather than the disk's speed.
 
-  --keys N         (default 1000000)
-  --value-bytes N  (default 100)
-  --memory SHARE   of the keys that has room in memory (default 0.1)
-  --zipf EXPONENT  (default 0.99)
-  --pipeline N     reads that each of 12 clients has under way (default 64)
-  --seconds N      of each measurement, after a warm-up as long (default 15)
-  --profiles DIR   the nodes write CPU profiles to DIR, for Chrome's developer tools
-  --json           the figures as one line of JSON
+  --keys N          number of keys (default 1000000)
+  --value-bytes N   size of each value (default 100)
+  --memory SHARE    fraction of the keys that fit in memory (default 0.1)
+  --zipf EXPONENT   skew of the distribution (default 0.99)
+  --pipeline N      reads in flight for each of the 12 clients (default 64)
+  --seconds N       length of each measurement and of its warm-up (default 15)
+  --profiles DIR    write the nodes' CPU profiles to DIR, for Chrome DevTools
+  --json            print the results as one line of JSON
 
-Exit codes: 0 the tier kept at least a third of the rate, and no key or read was lost; 1 otherwise; 2 usage.`;
+Exit codes: 0 the tier kept at least a third of the throughput, no key was lost and no read failed; 1 otherwise;
+2 usage error.`;
 
 const NODES = 3;
 const CLIENTS = 12;
@@ -111,7 +112,7 @@ async function measure(
     inMemory,
     tiered,
     demotionSeconds,
-    /** The share of the reads with the tier that went to the disk, warm-up included. */
+    /** The fraction of reads that went to disk while the tier was enabled, including the warm-up. */
     coldShare: (await sum('cold_hits_total')) / tiered.readsAnswered,
     promoted: Math.round((await sum('cold_promoted_total')) / NODES),
     keys: (await sum('cache_items')) / NODES,
@@ -131,12 +132,12 @@ function describe(figures: Awaited<ReturnType<typeof measure>>): string {
     errorText,
   }: LoadResult): string =>
     `${Math.round(perSecond)} reads/s, p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
-    `${((1e6 * serverCpuSeconds) / operations).toFixed(2)} µs of the nodes' CPU a read, ${errors} errors ${errorText}`;
+    `${((1e6 * serverCpuSeconds) / operations).toFixed(2)} µs of server CPU per read, ${errors} errors ${errorText}`;
   return [
     `in memory  ${row(inMemory)}`,
     `with tier  ${row(tiered)}`,
-    `ratio      ${ratio.toFixed(2)} (at least ${RATIO_MIN.toFixed(2)} is wanted)`,
-    `${coldKeys} of ${keys} keys are on disk, where they went in ${demotionSeconds.toFixed(1)} s; ` +
-      `${(100 * coldShare).toFixed(1)} % of the reads found theirs there, and ${promoted} keys came back`,
+    `ratio      ${ratio.toFixed(2)} (target: at least ${RATIO_MIN.toFixed(2)})`,
+    `${coldKeys} of ${keys} keys are on disk, and demotion took ${demotionSeconds.toFixed(1)} s;` +
+      `${(100 * coldShare).toFixed(1)} % of the reads were served from disk, and ${promoted} keys were promoted`,
   ].join('\n');
 }

@@ -16,22 +16,22 @@ import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
 export const HELP = `npm run bench -- transactions [options]
 
-Measures on three nodes, with 64 plain Redis clients at one of them, without and with pipelines of 16:
-  multi  MULTI with two INCRBY in two shards, against the same in one shard (goal: at least 0.25 times the rate)
+Connects 64 standalone Redis clients to one of three nodes, and runs these parts with and without pipelines of 16:
+  multi  MULTI with two INCRBY in two shards, compared with one shard (goal: at least 0.25 times the rate)
   hot    the same, but all clients use the same two keys
-  mset   MSET of 10 random keys, against a listener with transactions=fast
+  mset   MSET of 10 random keys, compared with a listener with transactions=fast
   mget   the same for MGET
-And with one client that writes at a fixed rate:
+The last part uses one client that writes at a fixed rate:
   cut    how long the cuts of a continuous archive pause writes (goal: at most 50 ms)
 
-  --only PARTS   some of these, separated by commas (default: all)
-  --shards N     a power of two (default 16)
-  --keys N       the fewer, the more transactions conflict (default 100000)
-  --rounds N     rounds that count, after one that warms the nodes up (default 5)
+  --only PARTS   the parts to run, separated by commas (default: all)
+  --shards N     number of shards, a power of two (default 16)
+  --keys N       number of keys; fewer keys cause more conflicts (default 100000)
+  --rounds N     number of rounds, after one warm-up round (default 5)
   --seconds N    how long each load is measured in a round (default 2)
-  --cuts N       how many cuts are measured, one each second (default 30)
+  --cuts N       number of cuts to measure, one per second (default 30)
 
-Exit codes: 0 no request failed; 1 otherwise; 2 usage. A missed goal is printed, and doesn't change the exit code.`;
+Exit codes: 0 no request failed; 1 otherwise; 2 usage error. A missed goal is printed, but doesn't change the exit code.`;
 
 const PARTS = ['multi', 'hot', 'mset', 'mget', 'cut'] as const;
 type Part = (typeof PARTS)[number];
@@ -72,7 +72,7 @@ function readOptions(args: string[]) {
   });
   const parts = values.only.split(',');
   const unknown = parts.find((part) => !PARTS.some((known) => known === part));
-  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is not one of ${PARTS.join(', ')}`);
   const shards = numberOption('shards', values.shards, 2, 256);
   if (!Number.isInteger(Math.log2(shards))) throw new UsageError('--shards: expected a power of two');
   return {
@@ -131,14 +131,14 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
     Array.from({ length: KEYS_PER_COMMAND }, () => keyName(dice.below(keyCount)));
   const againstFast = (part: Part, draw: Side['draw']): Comparison => ({
     part,
-    title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, against \`transactions=fast\``,
+    title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, versus \`transactions=fast\``,
     atomic: { address, draw },
     baseline: { address: fastAddress, draw },
   });
   return [
     {
       part: 'multi',
-      title: '`MULTI` in two shards, against one shard',
+      title: '`MULTI` in two shards, versus one shard',
       atomic: { address, draw: across },
       baseline: { address, draw: within },
     },
@@ -191,7 +191,7 @@ async function compare(
   const figures = ['per second', 'p99 ms', 'CPU µs'];
   say(
     table(
-      ['request', 'pipeline', ...figures, `baseline: ${figures[0]}`, ...figures.slice(1), 'ratio of rates'],
+      ['request', 'pipeline', ...figures, `baseline: ${figures[0]}`, ...figures.slice(1), 'throughput ratio'],
       rows.map(({ title, pipeline, results }) => [
         title,
         String(pipeline),
@@ -204,7 +204,7 @@ async function compare(
   for (const { pipeline, results } of rows.filter(({ part }) => part === 'multi')) {
     const ratio = ratioOf(results);
     const verdict = `goal: at least ${RATE_RATIO_GOAL}, ${ratio >= RATE_RATIO_GOAL ? 'met' : 'MISSED'}`;
-    say(`two shards against one, pipeline ${pipeline}: ${ratio.toFixed(2)} (${verdict})`);
+    say(`two shards versus one, pipeline ${pipeline}: ${ratio.toFixed(2)} (${verdict})`);
   }
   return errors;
 }

@@ -1,4 +1,7 @@
-/** `npm run bench -- types`: the speed and the memory of collections next to Redis, and what removing very large ones costs. */
+/**
+ * `npm run bench -- types`: compares the speed and memory use of collections with Redis, and times the removal of very
+ * large collections.
+ */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
@@ -14,15 +17,15 @@ import { startRedis } from '../systems/single-process.js';
 
 export const HELP = `npm run bench -- types [options]
 Measures lists, hashes, sets, sorted sets and streams:
-  rates     commands per second on one key, on three nodes with one shard, next to Redis with appendfsync always
-  memory    resident bytes per element, for a million elements of 16 bytes, next to Redis
-  removing  trimming and deleting very large collections: the time, the longest wait for a PING meanwhile, and elections
+  rates     commands per second on one key, on three nodes with one shard, compared with Redis with appendfsync always
+  memory    resident bytes per element, for a million elements of 16 bytes, compared with Redis
+  removing  trimming and deleting very large collections: duration, longest PING latency, and elections
 
-  --only PARTS    some of these, separated by commas (default: all)
-  --rounds N      rounds of rates (default 5)
+  --only PARTS    the parts to run, separated by commas (default: all)
+  --rounds N      number of rounds for rates (default 5)
   --elements N    the size of the collections that are removed (default 10000000)
 
-It needs redis-benchmark (Debian: redis-tools). Exit codes: 0 no election; 1 otherwise; 2 usage.`;
+Requires redis-benchmark (Debian: redis-tools). Exit codes: 0 no election occurred; 1 otherwise; 2 usage error.`;
 
 const PARTS = ['rates', 'memory', 'removing'];
 const RUN_MS_MAX = 600_000;
@@ -38,7 +41,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   });
   const parts = values.only.split(',');
   const unknown = parts.find((part) => !PARTS.includes(part));
-  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is not one of ${PARTS.join(', ')}`);
   const rounds = numberOption('rounds', values.rounds, 1, 100);
   const elements = numberOption('elements', values.elements, BATCH, 30_000_000);
   if (parts.includes('rates')) await compareRates(context, rounds);
@@ -58,7 +61,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
 
 // Rates.
 
-/** redis-benchmark replaces this by 12 random digits. */
+/** redis-benchmark replaces this placeholder with 12 random digits. */
 const RANDOM = '__rand_int__';
 const ELEMENT = `elem${RANDOM}`;
 /** Each group runs in this order, so that the pops find what was pushed. */
@@ -120,7 +123,7 @@ async function printRates(
       }
     }
   }
-  say(`\n| ${shape.name} | Quorate, per second | times its SET | Redis, per second |\n|---|---|---|---|`);
+  say(`\n| ${shape.name} | Quorate, per second | relative to SET | Redis, per second |\n|---|---|---|---|`);
   const [[setRates = []] = []] = rates.values();
   for (const [command, [ours = [], theirs = []]] of rates) {
     const ratio = median(ours.map((rate, round) => rate / (setRates[round] as number)));
@@ -156,7 +159,7 @@ async function compareMemory(context: BenchContext): Promise<void> {
   const file = path.join(context.root, 'scripts', 'bench', 'memory', 'collection-child.mjs');
   for (const [type, command] of Object.entries(ADDING)) {
     const words = command.split(' ');
-    // A small nursery, whose size would otherwise vary by megabytes.
+    // Use a small nursery, because its size would otherwise vary by megabytes.
     const line = [
       process.execPath,
       '--expose-gc',

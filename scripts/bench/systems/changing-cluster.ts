@@ -25,7 +25,7 @@ const ASK_AGAIN_MS = 250;
 const TRIES = 40;
 /** How long systemd and Docker wait before restarting a crashed process. */
 const SUPERVISOR_MS = 100;
-/** For a shell to start. */
+/** The time allowed for a shell to start. */
 const SHELL_MS = 200;
 
 export interface Node {
@@ -138,12 +138,12 @@ export class ChangingCluster {
     return until(() => this.isReady(node), `node ${node.number} is ready`, STEP_MS_MAX);
   }
 
-  /** Asks one node after the other until one answers. */
+  /** Sends the request to each node in turn until one responds. */
   async ask<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
   ): Promise<ControlMethods[M]['response']> {
-    let problem = 'nobody runs';
+    let problem = 'no node is running';
     for (let tries = 0; tries < TRIES; tries++) {
       for (const node of this.nodes) {
         if (node.child.isEnded) continue;
@@ -168,7 +168,7 @@ export class ChangingCluster {
   async idOf({ grpc }: Node): Promise<number> {
     const { nodes } = await this.look();
     const id = nodes.find(({ addresses }) => addresses.grpc === grpc)?.id;
-    if (id === undefined) throw new Error(`${grpc} is no member`);
+    if (id === undefined) throw new Error(`${grpc} is not a cluster member`);
     return id;
   }
 
@@ -176,7 +176,7 @@ export class ChangingCluster {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 
-  /** Waits until no plan runs and the cluster is as asked. */
+  /** Waits until no plan is running and `isRight` returns true. */
   async settled(isRight: (cluster: ClusterResponse) => boolean): Promise<ClusterResponse> {
     const endMs = performance.now() + STEP_MS_MAX;
     while (performance.now() < endMs) {
@@ -185,7 +185,7 @@ export class ChangingCluster {
       if (isCalm && isRight(cluster)) return cluster;
       await sleep(LOOK_MS);
     }
-    throw new Error(`not settled in time: ${JSON.stringify((await this.look()).plans.at(-1))}`);
+    throw new Error(`the cluster did not settle in time: ${JSON.stringify((await this.look()).plans.at(-1))}`);
   }
 
   private spawn(words: readonly string[], log: string): Child {

@@ -1,4 +1,7 @@
-/** etcd: three members on loopback, everything at its default but the quota, so that a long run can't fill it. */
+/**
+ * Runs three etcd members on loopback. They use the default settings, except for a larger quota that a long run can't
+ * fill.
+ */
 import { mkdirSync, existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 
@@ -14,7 +17,7 @@ const MEMBERS = 3;
 const BUILD_MS_MAX = 300_000;
 const START_MS_MAX = 30_000;
 
-/** The load generator's path, built if needed; or what is missing. */
+/** Builds the load generator if needed. Returns its path, or the reason why it can't be built. */
 export async function buildEtcdLoad(
   root: string,
   children: Children,
@@ -74,6 +77,6 @@ async function isHealthy(url: string): Promise<boolean> {
     const response = await fetch(url, { signal: AbortSignal.timeout(2000) });
     return response.status === 200 && (await response.text()).includes('"true"');
   } catch {
-    return false; // nobody listens yet, or no leader is elected
+    return false; // not listening yet, or no leader has been elected
   }
 }

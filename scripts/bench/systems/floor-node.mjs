@@ -17,7 +17,9 @@ import net from 'node:net';
 const HOST = '127.0.0.1';
 const FILE_BYTES = 64 * 1024 * 1024;
 
-/** A frame between peers has a type (1 byte), a number (4), the length of its body (4), and the body. */
+/**
+ * A frame between peers has a type (1 byte), a sequence number (4 bytes), the body's length (4 bytes), and the body.
+ */
 const HEADER_BYTES = 9;
 const APPEND = 1;
 const APPENDED = 2;
@@ -26,7 +28,7 @@ const CONFIRMED = 4;
 
 const CR = 13;
 const ZERO = 48;
-/** A command is known by its first letter. */
+/** A command is identified by its first letter. */
 const SET = 83;
 const GET = 71;
 const OK = Buffer.from('+OK\r\n');
@@ -48,7 +50,7 @@ const peers = [];
 const unflushed = new Set();
 let isTurnScheduled = false;
 
-/** The SETs of the next batch, and the client of each. */
+/** The SETs of the next batch, and the client that sent each one. */
 let openCommands = [];
 let openClients = [];
 const uncommitted = [];
@@ -56,12 +58,14 @@ let lastSent = 0;
 let lastDurable = 0;
 let lastAcknowledged = 0;
 
-/** The bodies for the next write, and those of them that came from a peer. */
+/** The batch bodies for the next disk write, and the subset that came from a peer. */
 let unwritten = [];
 let received = [];
 let isWriting = false;
 
-/** GETs, as a client followed by its key: those that wait for the next round trip, and those of the one in flight. */
+/**
+ * GETs that wait for the next round trip, and GETs in the current one. Each is stored as a client followed by a key.
+ */
 let openReads = [];
 let confirmingReads = null;
 
@@ -87,7 +91,7 @@ function flush() {
   unflushed.clear();
 }
 
-/** Calls `onCommand` for each complete command, and returns where the incomplete rest begins. */
+/** Calls `onCommand` for each complete command, and returns the offset of the unparsed remainder. */
 function parseCommands(bytes, onCommand) {
   let at = 0;
   while (at < bytes.length) {
@@ -190,7 +194,7 @@ function answerReads() {
   confirmingReads = null;
 }
 
-/** Handles each complete frame, and returns where the incomplete rest begins. */
+/** Handles each complete frame, and returns the offset of the unparsed remainder. */
 function readFrames(peer, bytes) {
   let at = 0;
   while (at + HEADER_BYTES <= bytes.length) {
@@ -212,7 +216,7 @@ function readFrames(peer, bytes) {
   return at;
 }
 
-/** `consume` returns how many bytes it has used. It gets the rest again, with the next ones. */
+/** `consume` returns how many bytes it used. The remaining bytes are passed to it again with the next chunk. */
 function readFrom(socket, consume) {
   let rest = null;
   socket.setNoDelay(true);

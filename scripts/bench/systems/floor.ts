@@ -1,4 +1,4 @@
-/** The floor: three processes of floor-node.mjs. Clients talk to the first. */
+/** Starts the floor, which is three floor-node.mjs processes. Clients connect to the first process. */
 import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
@@ -23,7 +23,7 @@ export async function startFloor(
     const words = [path.join(folder, `journal-${i}`), port, ...peerPorts].map(String);
     const logFile = path.join(folder, `floor-${i}.log`);
     nodes.push(children.start(`floor ${i}`, [process.execPath, program, ...words], logFile, folder));
-    await until(() => isListening(port), 'the floor listens', START_MS_MAX);
+    await until(() => isListening(port), 'the floor is listening', START_MS_MAX);
   }
   return {
     port: ports[0] as number,

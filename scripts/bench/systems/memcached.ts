@@ -1,4 +1,7 @@
-/** Debian's memcached with its default threads: no disk and no replicas, so the fastest that a cache gets. */
+/**
+ * Runs Debian's memcached with its default thread count. It has no disk and no replicas, so it is an upper bound for a
+ * cache's speed.
+ */
 import os from 'node:os';
 import path from 'node:path';
 
@@ -14,7 +17,7 @@ const FILL_KEYS = 1000;
 /** A generous allowance for the key, the header and slab class rounding. */
 const ITEM_BYTES = 256;
 
-/** It has all keys of the benchmark when this returns, and memory enough to evict none. */
+/** Starts memcached and writes all of the benchmark's keys. It gets enough memory to avoid evictions. */
 export async function startMemcached(
   context: BenchContext,
   folder: string,
@@ -33,7 +36,7 @@ export async function startMemcached(
   );
   const address = `127.0.0.1:${port}`;
   try {
-    await until(() => isListening(port), 'memcached listens', START_MS_MAX);
+    await until(() => isListening(port), 'memcached is listening', START_MS_MAX);
     await fill(address, keys, valueBytes);
   } catch (error) {
     await child.stop();
@@ -62,7 +65,7 @@ function fill(address: string, keys: number, valueBytes: number): Promise<void> 
     socket.on('data', (chunk) => {
       const problem = dialect.problemIn(chunk);
       missingBytes -= chunk.length;
-      if (problem !== null) socket.destroy(new Error(`memcached answered ${problem}`));
+      if (problem !== null) socket.destroy(new Error(`memcached replied with ${problem}`));
       else if (missingBytes === 0) next();
     });
     next();

@@ -1,4 +1,7 @@
-/** Quorate as it is built: three nodes of one cluster, or one node alone; every node a process with fsync on. */
+/**
+ * Runs the built Quorate program as a three-node cluster or a single node. Each node is a separate process with fsync
+ * enabled.
+ */
 import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
@@ -12,7 +15,7 @@ export interface RunningQuorate extends RunningSystem {
   readonly movedPorts: readonly number[];
   readonly grpcPorts: readonly number[];
   readonly httpPorts: readonly number[];
-  /** Every node's /metrics page. Throws when one doesn't answer. */
+  /** Fetches every node's /metrics page. Throws if a node doesn't respond. */
   metrics(): Promise<string[]>;
   /** How many groups each of the first `nodes` nodes leads; all nodes by default. */
   ledGroups(nodes?: number): Promise<number[]>;
@@ -24,7 +27,7 @@ export interface RunningQuorate extends RunningSystem {
 type MoreFlags = readonly string[] | ((node: number) => readonly string[]);
 
 const START_MS_MAX = 60_000;
-/** After the nodes are ready leaders still move to where they should be. */
+/** Leaders are still being balanced for a while after the nodes are ready. */
 const BALANCE_MS_MAX = 15_000;
 
 /** Whether this build's RESP listeners can redirect. */
@@ -50,7 +53,7 @@ export async function startCluster(
       .map((port) => `127.0.0.1:${port}`)
       .join(','),
   ]);
-  await until(() => allAnswer(nodes.httpPorts, '/healthz'), 'the nodes listen', START_MS_MAX);
+  await until(() => allAnswer(nodes.httpPorts, '/healthz'), 'the nodes are listening', START_MS_MAX);
   const init = ['init', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`, '--shards', String(shards)];
   await context.children.run(
     'quorate init',
@@ -89,7 +92,7 @@ export async function startSingle(
   return nodes;
 }
 
-/** A benchmark's figures are for the number of shards that it asked for. */
+/** Disables automatic splits, so that the shard count stays as the benchmark requested. */
 async function keepShards(context: BenchContext, nodes: RunningQuorate, folder: string): Promise<void> {
   const words = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
   await context.children.run(
@@ -188,7 +191,7 @@ async function untilLeadersStay(nodes: RunningQuorate): Promise<void> {
 
 async function metricsPage(port: number): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${port}/metrics`, { signal: AbortSignal.timeout(10_000) });
-  if (response.status !== 200) throw new Error(`/metrics answered ${response.status}`);
+  if (response.status !== 200) throw new Error(`/metrics returned status ${response.status}`);
   return response.text();
 }
 

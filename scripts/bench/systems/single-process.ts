@@ -1,4 +1,4 @@
-/** Redis as one process, by default with every write made durable. */
+/** Runs a single Redis process, which by default syncs every write to disk. */
 import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
@@ -23,6 +23,6 @@ export async function startRedis(
   const words = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
     '--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0', ...more];
   const child = context.children.start('redis-server', words, path.join(folder, 'server.log'), folder);
-  await until(() => isListening(port), 'redis-server listens', START_MS_MAX);
+  await until(() => isListening(port), 'redis-server is listening', START_MS_MAX);
   return { port, pids: [child.pid], stop: () => child.stop() };
 }

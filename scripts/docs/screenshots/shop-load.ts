@@ -1,4 +1,7 @@
-/** A light load that looks like a web shop's: sessions, carts and products, a few of them hot, in waves. */
+/**
+ * A light load that resembles a web shop: sessions, carts and products, with a few hot keys and a rate that rises and
+ * falls.
+ */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
@@ -28,7 +31,7 @@ export class ShopLoad {
     );
   }
 
-  /** A key whose write fails is a miss later on. */
+  /** Writes the initial keys. Failed writes are ignored, and only cause misses later. */
   async fill(): Promise<void> {
     const client = this.clients[0] as Redis;
     for (let first = 0; first < SESSIONS; first += 500) {

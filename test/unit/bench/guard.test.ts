@@ -43,13 +43,13 @@ describe('the guard', () => {
     expect(exitCodeOf([judge([110, 900], [300, 300], [220, 450])])).toBe(0);
   });
 
-  it('fails a checkout that needs more processor time, at the same rate', () => {
+  it('fails a checkout that needs more CPU time, at the same rate', () => {
     const verdict = judge([120, 1000], [120, 1000], [240, 500]);
     expect(exitCodeOf([judge([100, 1000], [100, 1000], [200, 500]), verdict])).toBe(1);
-    expect(describeVerdicts([verdict])).toMatch(/1\.20 x .* FAILED: more than 1\.15 x the processor time/);
+    expect(describeVerdicts([verdict])).toMatch(/1\.20 x .* FAILED: more than 1\.15 x the CPU time/);
   });
 
-  it('fails a checkout that waits more, with the same processor time', () => {
+  it('fails a checkout that waits more, with the same CPU time', () => {
     expect(judge([100, 700], [100, 700], [200, 350]).problem).toBe('less than 0.75 x the rate');
   });
 

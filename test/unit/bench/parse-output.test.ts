@@ -35,7 +35,7 @@ describe('redis-benchmark', () => {
     ['a rate of zero', `${HEADER}\n"SET","0.00","0","0","0","0","0","0"\n`],
     ['no number', `${HEADER}\n"SET","nan","0","0","0","0","0","0"\n`],
   ])('is rejected when it printed %s', (_, output) => {
-    expect(() => parseRedisBenchmark(output, 'SET')).toThrow('redis-benchmark gave');
+    expect(() => parseRedisBenchmark(output, 'SET')).toThrow('redis-benchmark printed');
   });
 });
 
@@ -46,7 +46,7 @@ describe('etcdload', () => {
   });
 
   it('is rejected when a figure is missing', () => {
-    expect(() => parseEtcdLoad('{"ops_per_s":8836}')).toThrow('etcdload gave');
+    expect(() => parseEtcdLoad('{"ops_per_s":8836}')).toThrow('etcdload printed');
     expect(() => parseEtcdLoad('panic: no')).toThrow('no result');
   });
 });

@@ -108,10 +108,10 @@ describe('the table of rows', () => {
   it('shows what was rejected and why, next to what was measured', () => {
     const results = new Results();
     results.refuse('map.reads.64x1', 'not linearizable: 0 of 10 reads');
-    results.add('map.writes.64x1', 0, sample(1, { notes: ['the pace was not held'] }));
+    results.add('map.writes.64x1', 0, sample(1, { notes: ['the target rate was not reached'] }));
     const table = rowTable([row('map.reads.64x1'), row('map.writes.64x1')], results);
     expect(table).toContain('map.reads.64x1: not linearizable: 0 of 10 reads');
-    expect(table).toContain('map.writes.64x1: the pace was not held');
+    expect(table).toContain('map.writes.64x1: the target rate was not reached');
     expect(rowTable([row('map.reads.64x1')], new Results())).toBe('Nothing was measured.');
   });
 

@@ -3,21 +3,21 @@ import { expect, it } from 'vitest';
 
 import { judgeAudit } from '../../../scripts/dependencies/audit.js';
 import { billOfMaterials } from '../../../scripts/dependencies/bill-of-materials.js';
-import { licenceProblems } from '../../../scripts/dependencies/licences.js';
+import { licenseProblems } from '../../../scripts/dependencies/licenses.js';
 import { packagesOf, readLockFile } from '../../../scripts/dependencies/locked-packages.js';
 
 it('rejects licenses that are missing, not listed, or allowed only for development', () => {
-  expect(licenceProblems(packagesOf(readLockFile()))).toEqual([]);
-  const problems = licenceProblems([
+  expect(licenseProblems(packagesOf(readLockFile()))).toEqual([]);
+  const problems = licenseProblems([
     { name: 'a', version: '1' },
     { name: 'b', version: '1', license: 'GPL-3.0-only', dev: true },
     { name: 'c', version: '1', license: 'MPL-2.0' },
     { name: 'd', version: '1', license: 'MPL-2.0', dev: true },
   ]);
   expect(problems.map((problem) => problem.split(':')[0])).toEqual([
-    'a 1 has no licence',
-    'b 1 has the licence GPL-3.0-only',
-    'c 1 has the licence MPL-2.0',
+    'a 1 has no license',
+    'b 1 has the license GPL-3.0-only',
+    'c 1 has the license MPL-2.0',
   ]);
 });
 

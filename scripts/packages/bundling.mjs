@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url';
 export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
 
 /**
- * Packages that are not joined into the program: the first two have native code, the third is loaded only for backups in S3, and the
- * others only when a client asks for gRPC reflection.
+ * Packages that aren't bundled into the program. The first two have native code, the third is loaded only for S3
+ * backups, and the rest are loaded only when a client uses gRPC reflection.
  */
 export const APART = [
   'classic-level',

@@ -10,7 +10,7 @@ export function licenceProblems(packages: readonly LockedPackage[]): string[] {
     .filter(({ dev, license = '' }) => !(dev === true ? FOR_DEVELOPMENT : SHIPPED).includes(license))
     .map(
       ({ name, version, license }) =>
-        `${name} ${version} has ${license === undefined ? 'no licence' : `the licence ${license}`}: ` +
-        'use another package, or read its terms and allow them in scripts/dependencies/licences.ts',
+        `${name} ${version} has ${license === undefined ? 'no license' : `the license ${license}`}: ` +
+        'use another package, or read its terms and allow the license in scripts/dependencies/licenses.ts',
     );
 }
