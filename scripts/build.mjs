@@ -29,7 +29,7 @@ import { buildSync } from 'esbuild';
 import { rolldown } from 'rolldown';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
-import { APART, licencesOf, root } from './packages/bundling.mjs';
+import { EXTERNAL_PACKAGES, licensesOf, root } from './packages/bundling.mjs';
 
 const stamp = path.join(root, 'dist', '.built');
 const inputs = [
@@ -82,7 +82,7 @@ const require = makeRequire(import.meta.url);`;
 const SERVER = './roots/server.js';
 
 /** Bundles the CLI, and returns its source files. Modules that a command loads lazily stay in separate files. */
-function joinCommandLine(entry, folder) {
+function bundleCli(entry, folder) {
   const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: [entry],
@@ -93,7 +93,7 @@ function joinCommandLine(entry, folder) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
-    external: [...APART, SERVER],
+    external: [...EXTERNAL_PACKAGES, SERVER],
     banner: { js: REQUIRE },
     legalComments: 'none', // full licenses are in a separate file
     metafile: true,
@@ -107,12 +107,12 @@ function joinCommandLine(entry, folder) {
  * constants of such a module as compile-time constants, which it doesn't do for an ES module or an esbuild bundle
  * (docs/decisions/0101-fewer-rounds.md).
  */
-async function joinServer(entry, file) {
+async function bundleServer(entry, file) {
   const bundle = await rolldown({
     cwd: root,
     input: entry,
     platform: 'node',
-    external: APART,
+    external: EXTERNAL_PACKAGES,
     optimization: { inlineConst: true },
     logLevel: 'warn',
   });
@@ -142,18 +142,18 @@ function toAscii(code) {
 
 async function buildProgram(modulesFolder, folder) {
   const sources = [
-    ...joinCommandLine(path.join(modulesFolder, 'quorate.js'), folder),
-    ...(await joinServer(path.join(modulesFolder, SERVER), path.join(folder, SERVER))),
+    ...bundleCli(path.join(modulesFolder, 'quorate.js'), folder),
+    ...(await bundleServer(path.join(modulesFolder, SERVER), path.join(folder, SERVER))),
   ];
-  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(sources));
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources));
 }
 
 /** For each package entry point, writes a module and a declaration file that re-export its file in dist/src. */
 function writeEntries(folder) {
   mkdirSync(folder);
   for (const [name, file] of Object.entries({ ...CLIENT_ENTRIES, ...SERVER_ENTRIES })) {
-    for (const ending of ['.js', '.d.ts'])
-      writeFileSync(path.join(folder, `${name}${ending}`), `export * from '../src/${file}.js';\n`);
+    for (const extension of ['.js', '.d.ts'])
+      writeFileSync(path.join(folder, `${name}${extension}`), `export * from '../src/${file}.js';\n`);
   }
 }
 
@@ -175,7 +175,7 @@ function buildConsole(folder) {
   });
   for (const name of ['index.html', 'icon.svg'])
     copyFileSync(path.join(root, 'console', name), path.join(folder, name));
-  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
 }
 
 /** Bundles the chaos harness and the module that it preloads into its nodes. Neither is part of the main program. */
@@ -197,15 +197,15 @@ function buildChaos(folder) {
 async function build() {
   const startedMs = performance.now();
   const startedAt = new Date();
-  const beside = path.join(root, 'dist', `.building-${process.pid}`);
+  const staging = path.join(root, 'dist', `.building-${process.pid}`);
   const compiler = path.join(root, 'node_modules', 'typescript-native', 'bin', 'tsc');
-  const words = [compiler, '-p', 'tsconfig.build.json', '--noCheck', '--outDir', beside];
-  const result = spawnSync(process.execPath, words, { cwd: root, stdio: 'inherit' });
+  const args = [compiler, '-p', 'tsconfig.build.json', '--noCheck', '--outDir', staging];
+  const result = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit' });
   if (result.status === 0) {
-    await buildProgram(path.join(beside, 'src'), path.join(beside, 'bin'));
-    writeEntries(path.join(beside, 'entries'));
-    buildConsole(path.join(beside, 'console'));
-    buildChaos(path.join(beside, 'chaos'));
+    await buildProgram(path.join(staging, 'src'), path.join(staging, 'bin'));
+    writeEntries(path.join(staging, 'entries'));
+    buildConsole(path.join(staging, 'console'));
+    buildChaos(path.join(staging, 'chaos'));
     rmSync(stamp, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was generated from the previous build
     for (const folder of [
@@ -214,7 +214,7 @@ async function build() {
       ...['entries', 'console', 'chaos'].map((name) => path.join(root, 'dist', name)),
     ]) {
       rmSync(folder, { recursive: true, force: true });
-      renameSync(path.join(beside, path.basename(folder)), folder);
+      renameSync(path.join(staging, path.basename(folder)), folder);
     }
     chmodSync(program, 0o755);
     // Use the start time, so that a file that changed during this build triggers another build.
@@ -222,7 +222,7 @@ async function build() {
     utimesSync(stamp, startedAt, startedAt);
     console.log(`build: dist/ in ${((performance.now() - startedMs) / 1000).toFixed(1)} s`);
   }
-  rmSync(beside, { recursive: true, force: true });
+  rmSync(staging, { recursive: true, force: true });
   if (existsSync(path.dirname(modules))) sweepStale();
   return result.status ?? 1;
 }

@@ -25,8 +25,8 @@ function isInstalled() {
 
 function install() {
   // Everything goes to standard error, because programs read the output of `npm start`.
-  const words = ['ci', '--include=dev', '--no-audit', '--no-fund'];
-  return spawnSync('npm', words, { cwd: root, stdio: ['ignore', 2, 2] }).status === 0;
+  const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
+  return spawnSync('npm', args, { cwd: root, stdio: ['ignore', 2, 2] }).status === 0;
 }
 
 if (!isInstalled()) {

@@ -17,10 +17,10 @@ import { fileURLToPath } from 'node:url';
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const bin = (...parts) => [process.execPath, path.join(root, 'node_modules', ...parts)];
 
-const words = process.argv.slice(2);
+const args = process.argv.slice(2);
 /** The paths of the selected tests. */
-const picked = words.filter((word) => word !== '--all');
-const isShort = words.length === 0;
+const picked = args.filter((arg) => arg !== '--all');
+const isShort = args.length === 0;
 
 /** The static checks, which run sequentially. */
 const checks = [
@@ -32,9 +32,9 @@ const checks = [
 const LOW_PRIORITY = ['nice', '-n', '10'];
 
 /** Returns the exit code. */
-function run([program, ...words], environment = {}) {
+function run([program, ...args], environment = {}) {
   return new Promise((resolve) => {
-    const child = spawn(program, words, {
+    const child = spawn(program, args, {
       cwd: root,
       stdio: 'inherit',
       env: { ...process.env, ...environment },
@@ -98,6 +98,7 @@ async function runBackground() {
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]);
 await Promise.all([runForeground(), runBackground()]);
 for (const failure of failures) console.log(failure);
-if (total.skipped > 0) console.log(`${total.skipped} tests were skipped; the output above shows what each one needs`);
+if (total.skipped > 0)
+  console.log(`${total.skipped} tests were skipped; the output above shows what each one needs`);
 console.log(`${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed > 0 ? 1 : 0;

@@ -19,7 +19,7 @@ export interface BenchContext {
   /** Whether the program has listeners that redirect as Redis Cluster does. */
   readonly hasMoved: boolean;
   /** Arguments for Node.js itself, such as profiler flags. */
-  readonly nodeWords: readonly string[];
+  readonly nodeArgs: readonly string[];
   /** A command that Quorate's nodes are run under, such as strace. */
   readonly tracer?: readonly string[];
   /** Each row's last rate, if the servers stay up between rounds. A row with a known rate skips its warm-up. */
@@ -42,7 +42,7 @@ export interface Suite {
 /** The command line is wrong. The message names the option. */
 export class UsageError extends Error {}
 
-export function say(line: string): void {
+export function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 

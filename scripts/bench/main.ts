@@ -4,45 +4,45 @@ import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import { say, UsageError, type Suite } from './bench-context.js';
+import { print, UsageError, type Suite } from './bench-context.js';
 import { DEFAULT_OPTIONS } from './options.js';
 import { Children } from './processes/children.js';
 import { DEFAULT_SUITE, overview, SUITES } from './suite-list.js';
 
-const ENDED_BY_SIGNAL = 130;
+const SIGNAL_EXIT_CODE = 130;
 
-async function run(suite: Suite, words: string[]): Promise<number> {
+async function run(suite: Suite, args: string[]): Promise<number> {
   const root = fileURLToPath(new URL('../..', import.meta.url));
   const children = new Children();
   const scratch = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-'));
   const cleanUp = async (): Promise<void> => {
-    await children.endAll();
+    await children.stopAll();
     rmSync(scratch, { recursive: true, force: true });
   };
   // The first Ctrl-C shuts the processes down gracefully, and a second one kills them.
   const onSignal = (signal: NodeJS.Signals): void => {
     if (children.isClosed) {
       children.killAll();
-      process.exit(ENDED_BY_SIGNAL);
+      process.exit(SIGNAL_EXIT_CODE);
     }
-    say(`${signal}: stopping the processes that were started`);
-    void cleanUp().then(() => process.exit(ENDED_BY_SIGNAL));
+    print(`${signal}: stopping the processes that were started`);
+    void cleanUp().then(() => process.exit(SIGNAL_EXIT_CODE));
   };
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
   const program = path.join(root, 'dist', 'bin', 'quorate.js');
-  const defaults = { options: DEFAULT_OPTIONS, etcdload: null, hasMoved: true, nodeWords: [] };
+  const defaults = { options: DEFAULT_OPTIONS, etcdload: null, hasMoved: true, nodeArgs: [] };
   try {
-    return await suite.run({ ...defaults, children, scratch, root, program }, words);
+    return await suite.run({ ...defaults, children, scratch, root, program }, args);
   } finally {
     await cleanUp();
   }
 }
 
-async function main(words: string[]): Promise<number> {
-  const named = words[0]?.startsWith('-') === false ? words.shift() : undefined;
-  const wantsHelp = words.includes('--help') || words.includes('-h');
+async function main(args: string[]): Promise<number> {
+  const named = args[0]?.startsWith('-') === false ? args.shift() : undefined;
+  const wantsHelp = args.includes('--help') || args.includes('-h');
   if (named === undefined && wantsHelp) {
-    say(overview());
+    print(overview());
     return 0;
   }
   const name = named ?? DEFAULT_SUITE;
@@ -52,11 +52,11 @@ async function main(words: string[]): Promise<number> {
     return 2;
   }
   if (wantsHelp) {
-    say(suite.HELP);
+    print(suite.HELP);
     return 0;
   }
   try {
-    return await run(suite, words);
+    return await run(suite, args);
   } catch (error) {
     const { message, code } = error as NodeJS.ErrnoException;
     const isUsage = error instanceof UsageError || String(code).startsWith('ERR_PARSE_ARGS');

@@ -76,35 +76,38 @@ const FLAGS = {
 } as const;
 const TEXTS = { '--json': 'jsonFile', '--program': 'program' } as const;
 
-export function parseOptions(words: readonly string[]): ParsedOptions {
+export function parseOptions(args: readonly string[]): ParsedOptions {
   const given: { -readonly [K in keyof Options]?: Options[K] } = {};
-  for (let i = 0; i < words.length; i++) {
-    const word = words[i] as string;
-    if (word in FLAGS) {
-      given[FLAGS[word as keyof typeof FLAGS]] = true;
+  for (let i = 0; i < args.length; i++) {
+    const arg = args[i] as string;
+    if (arg in FLAGS) {
+      given[FLAGS[arg as keyof typeof FLAGS]] = true;
       continue;
     }
-    const value = words[++i];
-    if (!(word in COUNTS) && !(word in TEXTS) && word !== '--only') {
-      return { ok: false, problem: `${word}: no such option` };
+    const value = args[++i];
+    if (!(arg in COUNTS) && !(arg in TEXTS) && arg !== '--only') {
+      return { ok: false, problem: `${arg}: no such option` };
     }
     if (value === undefined || value === '' || value.startsWith('--')) {
-      return { ok: false, problem: `${word}: expected a value` };
+      return { ok: false, problem: `${arg}: expected a value` };
     }
-    if (word === '--only') given.only = value.split(',').filter((part) => part !== '');
-    else if (word in TEXTS) given[TEXTS[word as keyof typeof TEXTS]] = value;
+    if (arg === '--only') given.only = value.split(',').filter((part) => part !== '');
+    else if (arg in TEXTS) given[TEXTS[arg as keyof typeof TEXTS]] = value;
     else {
-      const { name, min, max } = COUNTS[word as keyof typeof COUNTS];
+      const { name, min, max } = COUNTS[arg as keyof typeof COUNTS];
       const number = Number(value);
       const isWhole = name === 'seconds' || Number.isInteger(number);
       if (!(isWhole && number >= min && number <= max)) {
-        return { ok: false, problem: `${word}: expected a number from ${min} to ${max}, got "${value}"` };
+        return { ok: false, problem: `${arg}: expected a number from ${min} to ${max}, got "${value}"` };
       }
       given[name] = number;
     }
   }
   const quick = given.quick ?? false;
   if (given.docs === true && (quick || given.only !== undefined))
-    return { ok: false, problem: '--docs selects its own rows, so it cannot be combined with --quick or --only' };
+    return {
+      ok: false,
+      problem: '--docs selects its own rows, so it cannot be combined with --quick or --only',
+    };
   return { ok: true, options: { ...DEFAULT_OPTIONS, ...(quick ? QUICK : null), ...given } };
 }

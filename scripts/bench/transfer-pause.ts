@@ -29,8 +29,8 @@ export interface TransferPauses {
   readonly pauseMs: number;
   readonly medianMs: number;
   /** The longest and the median pause in the same number of intervals without a transfer. */
-  readonly stillMs: number;
-  readonly stillMedianMs: number;
+  readonly baselineMs: number;
+  readonly baselineMedianMs: number;
 }
 
 export async function measureTransferPause(target: PauseTarget): Promise<TransferPauses> {
@@ -40,12 +40,12 @@ export async function measureTransferPause(target: PauseTarget): Promise<Transfe
     const group = await shardOfProbe(client, target.grpc);
     await probe.start();
     await sleep(BETWEEN_MS);
-    const still: number[] = [];
+    const baseline: number[] = [];
     const moved: number[] = [];
     for (let i = 0; i < TRANSFERS; i++) {
       probe.worstMs = 0;
       await sleep(BETWEEN_MS);
-      still.push(probe.worstMs);
+      baseline.push(probe.worstMs);
     }
     for (let i = 0; i < TRANSFERS; i++) {
       const node = (i % target.nodes) + 1;
@@ -54,13 +54,13 @@ export async function measureTransferPause(target: PauseTarget): Promise<Transfe
       await sleep(BETWEEN_MS);
       moved.push(probe.worstMs);
     }
-    if (probe.refusal !== null)
-      throw new Error(`a write of the probe was not acknowledged: ${probe.refusal}`);
+    if (probe.firstError !== null)
+      throw new Error(`a write of the probe was not acknowledged: ${probe.firstError}`);
     return {
       pauseMs: Math.max(...moved),
       medianMs: median(moved),
-      stillMs: Math.max(...still),
-      stillMedianMs: median(still),
+      baselineMs: Math.max(...baseline),
+      baselineMedianMs: median(baseline),
     };
   } finally {
     probe.stop();
@@ -94,7 +94,7 @@ function call<M extends ControlMethod>(
 class Probe {
   worstMs = 0;
   /** The error of the first write that failed. */
-  refusal: string | null = null;
+  firstError: string | null = null;
   private lastMs = 0;
   private stopped = false;
   private socket: net.Socket | null = null;
@@ -112,7 +112,7 @@ class Probe {
     this.socket = socket;
     return new Promise((resolve, reject) => {
       const scanner = new ReplyScanner((error) => {
-        if (error !== null) this.refusal ??= error;
+        if (error !== null) this.firstError ??= error;
         const nowMs = performance.now();
         if (this.lastMs > 0) this.worstMs = Math.max(this.worstMs, nowMs - this.lastMs);
         this.lastMs = nowMs;

@@ -22,7 +22,7 @@ import {
 } from './processes/drivers.js';
 import type { Driven, RespTarget } from './processes/drivers.js';
 import { parseFailover } from './processes/parse-output.js';
-import { readCountersOf, whyReadsDontCount } from './processes/read-proof.js';
+import { readCountersOf, findReadProblem } from './processes/read-proof.js';
 import { figureOf } from './results/report.js';
 import { rotate } from './results/rows.js';
 import type { Row, Turn } from './results/rows.js';
@@ -34,7 +34,7 @@ import { startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
 import { startRedis } from './systems/single-process.js';
 import { startFloor } from './systems/floor.js';
-import { askForSlotMap } from './load/slot-map.js';
+import { fetchSlotMap } from './load/slot-map.js';
 import { isYcsb } from './load/ycsb.js';
 import { keyName } from './load/random.js';
 
@@ -42,7 +42,7 @@ export interface Round {
   readonly context: BenchContext;
   readonly number: number;
   readonly results: Results;
-  readonly say: (line: string) => void;
+  readonly print: (line: string) => void;
   /** False once the time limit is reached. The remaining rows are skipped. */
   readonly hasTime: () => boolean;
 }
@@ -55,7 +55,7 @@ const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
 const IDLE_SECONDS_MIN = 10;
-const RELED_MS_MAX = 30_000;
+const REELECTION_MS_MAX = 30_000;
 /** Longer than all of a round's baseline intervals and transfers combined. */
 const TRANSFER_LOAD_SECONDS = 14;
 const FAILOVER_MS_MAX = 240_000;
@@ -69,8 +69,8 @@ export async function runTurn(round: Round, turn: Turn, rows: readonly Row[]): P
     await TURN_OF[turn](round, rotate(rows, round.number), folder);
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    round.say(`${turn}: ${why}`);
-    for (const row of rows) if (round.results.of(row.id).length === 0) round.results.refuse(row.id, why);
+    round.print(`${turn}: ${why}`);
+    for (const row of rows) if (round.results.of(row.id).length === 0) round.results.reject(row.id, why);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -117,16 +117,16 @@ export async function measureRow(
   measure: Measure,
 ): Promise<void> {
   if (!round.hasTime())
-    return round.results.refuse(row.id, `round ${round.number + 1} skipped: the time limit was reached`);
+    return round.results.reject(row.id, `round ${round.number + 1} skipped: the time limit was reached`);
   try {
     cpuSecondsOf(system.pids); // detects an exited process before it can distort a figure
     const sample = await measure(row);
     round.results.add(row.id, round.number, sample);
-    round.say(`${row.id}: ${describe(sample)}`);
+    round.print(`${row.id}: ${describe(sample)}`);
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    round.results.refuse(row.id, why);
-    round.say(`${row.id}: INVALID, ${why}`);
+    round.results.reject(row.id, why);
+    round.print(`${row.id}: INVALID, ${why}`);
   }
 }
 
@@ -291,7 +291,7 @@ async function measureKilledNode(cluster: RunningQuorate): Promise<Sample> {
       return led === IDLE_SHARDS + 1;
     },
     'every group has a leader again',
-    RELED_MS_MAX,
+    REELECTION_MS_MAX,
   );
   return figureSample(performance.now() - killedAtMs, 'ms until every group has a leader again', 0);
 }
@@ -307,10 +307,10 @@ async function transferTurn(round: Round, rows: readonly Row[], folder: string):
       const load = driveResp(context, { ...row, load: 'writes' }, { addresses, slotMap: false, pids });
       const target = { grpc: addressesOf(grpcPorts)[0] ?? '', resp: addresses[0] ?? '', nodes: NODES };
       const [pauses] = await Promise.all([measureTransferPause(target), load]);
-      const { pauseMs, medianMs, stillMs, stillMedianMs } = pauses;
-      round.say(
+      const { pauseMs, medianMs, baselineMs, baselineMedianMs } = pauses;
+      round.print(
         `${row.id}: median pause ${medianMs.toFixed(1)} ms; without a transfer the longest was ` +
-          `${stillMs.toFixed(1)} ms, the median ${stillMedianMs.toFixed(1)} ms`,
+          `${baselineMs.toFixed(1)} ms, the median ${baselineMedianMs.toFixed(1)} ms`,
       );
       return figureSample(pauseMs, 'ms, longest write pause', 0);
     });
@@ -325,10 +325,10 @@ async function failoverTurn(round: Round, rows: readonly Row[]): Promise<void> {
   const none: RunningSystem = { pids: [], stop: () => Promise.resolve() };
   await measureRows(round, rows, none, async () => {
     const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs');
-    const words = ['run', '--project', 'integration', 'test/integration/nodes/cluster.test.ts'];
+    const args = ['run', '--project', 'integration', 'test/integration/nodes/cluster.test.ts'];
     const { out } = await children.run(
       'failover test',
-      [process.execPath, vitest, ...words],
+      [process.execPath, vitest, ...args],
       FAILOVER_MS_MAX,
       root,
     );
@@ -362,8 +362,8 @@ async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Prom
 /** Uses certificates from `quorate cert`. `quorate init` and the metrics requests don't use TLS. */
 async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const { context } = round;
-  for (const words of [['ca'], ['node', '127.0.0.1']]) {
-    const command = [process.execPath, context.program, 'cert', ...words];
+  for (const args of [['ca'], ['node', '127.0.0.1']]) {
+    const command = [process.execPath, context.program, 'cert', ...args];
     await context.children.run('quorate cert', command, COMMAND_MS_MAX, folder);
   }
   const file = (name: string): string => path.join(folder, 'certs', name);
@@ -388,7 +388,7 @@ function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<vo
 
 /** Runs this `quorate` command against the cluster, then measures like `spread`. */
 async function turnAfter(
-  words: readonly string[],
+  args: readonly string[],
   round: Round,
   rows: readonly Row[],
   folder: string,
@@ -399,11 +399,11 @@ async function turnAfter(
     const command = [
       process.execPath,
       context.program,
-      ...words,
+      ...args,
       '--endpoint',
       addressesOf(cluster.grpcPorts).join(),
     ];
-    await context.children.run(`quorate ${words[0]}`, command, COMMAND_MS_MAX, folder);
+    await context.children.run(`quorate ${args[0]}`, command, COMMAND_MS_MAX, folder);
     await measureSpread(round, rows, cluster, '');
   } finally {
     await cluster.stop();
@@ -457,8 +457,8 @@ export async function measureClusterRow(round: Round, row: Row, cluster: Running
   };
   const { sample, reads } = await driveClusterRow(round, row, cluster, again);
   // An open loop has no limit on requests in flight.
-  const openMax = row.perSecond > 0 ? Infinity : row.clients * row.pipeline;
-  const why = whyReadsDontCount(before, await counters(), reads, openMax);
+  const inFlightMax = row.perSecond > 0 ? Infinity : row.clients * row.pipeline;
+  const why = findReadProblem(before, await counters(), reads, inFlightMax);
   if (why !== null) throw new Error(why);
   return sample;
 }
@@ -487,7 +487,7 @@ async function driveClusterRow(
     case 'node':
       return drivePlain(context, row, cluster.forwardPorts[0] ?? 0, pids, beforeMeasuring);
     case 'leader': {
-      const { addresses, ownerOf } = await askForSlotMap(spread.addresses[0] ?? '', '');
+      const { addresses, ownerOf } = await fetchSlotMap(spread.addresses[0] ?? '', '');
       const port = Number(addresses[ownerOf[0] as number]?.split(':').at(-1));
       return drivePlain(context, row, port, pids, beforeMeasuring);
     }

@@ -13,7 +13,7 @@ interface AuditOutput {
   readonly message?: string;
 }
 
-export function judgeAudit(output: string): AuditVerdict {
+export function checkAudit(output: string): AuditVerdict {
   const { vulnerabilities, message } = parse(output);
   if (vulnerabilities !== undefined) {
     const found = Object.entries(vulnerabilities).map(([name, { severity }]) => `${name} (${severity})`);

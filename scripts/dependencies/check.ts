@@ -5,8 +5,8 @@
 import { spawnSync } from 'node:child_process';
 import { Command } from 'commander';
 
-import { judgeAudit } from './audit.js';
-import { licenceProblems } from './licenses.js';
+import { checkAudit } from './audit.js';
+import { licenseProblems } from './licenses.js';
 import { packagesOf, readLockFile } from './locked-packages.js';
 
 const { requireAudit } = new Command('npm run check:dependencies --')
@@ -16,13 +16,14 @@ const { requireAudit } = new Command('npm run check:dependencies --')
   .opts<{ requireAudit: boolean }>();
 
 const packages = packagesOf(readLockFile());
-const problems = licenceProblems(packages);
+const problems = licenseProblems(packages);
 for (const problem of problems) console.log(`FAILED licenses: ${problem}`);
-if (problems.length === 0) console.log(`ok licenses: all ${packages.length} packages have an allowed license`);
+if (problems.length === 0)
+  console.log(`ok licenses: all ${packages.length} packages have an allowed license`);
 
-const words = ['audit', '--omit', 'dev', '--json', '--fetch-timeout', '20000'];
-const { stdout, error } = spawnSync('npm', words, { encoding: 'utf8' });
-const { outcome, text } = judgeAudit(error?.message ?? stdout);
+const args = ['audit', '--omit', 'dev', '--json', '--fetch-timeout', '20000'];
+const { stdout, error } = spawnSync('npm', args, { encoding: 'utf8' });
+const { outcome, text } = checkAudit(error?.message ?? stdout);
 console.log(`${outcome} audit: ${text}`);
 
 if (problems.length > 0 || outcome === 'FAILED' || (outcome === 'SKIPPED' && requireAudit))

@@ -5,7 +5,7 @@ import type { LockedPackage } from './locked-packages.js';
 const SHIPPED = ['0BSD', 'Apache-2.0', 'BlueOak-1.0.0', 'BSD-2-Clause', 'BSD-3-Clause', 'ISC', 'MIT'];
 const FOR_DEVELOPMENT = [...SHIPPED, 'MPL-2.0'];
 
-export function licenceProblems(packages: readonly LockedPackage[]): string[] {
+export function licenseProblems(packages: readonly LockedPackage[]): string[] {
   return packages
     .filter(({ dev, license = '' }) => !(dev === true ? FOR_DEVELOPMENT : SHIPPED).includes(license))
     .map(

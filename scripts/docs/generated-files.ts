@@ -9,7 +9,7 @@ import { flagDefaults } from './flag-defaults.js';
 import { metricsPage } from './metrics-page.js';
 import { settingsPage } from './settings-page.js';
 
-export const MADE_FILES: Readonly<Record<string, () => string>> = {
+export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'src/settings/flags/defaults.ts': flagDefaults,
   'docs/reference/commands.md': commandsPage,
   'docs/reference/settings.md': settingsPage,

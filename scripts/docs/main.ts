@@ -2,11 +2,11 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { MADE_FILES } from './generated-files.js';
+import { GENERATED_FILES } from './generated-files.js';
 
 const root = path.resolve(import.meta.dirname, '..', '..');
-for (const [file, make] of Object.entries(MADE_FILES)) {
+for (const [file, generate] of Object.entries(GENERATED_FILES)) {
   mkdirSync(path.dirname(path.join(root, file)), { recursive: true });
-  writeFileSync(path.join(root, file), make());
+  writeFileSync(path.join(root, file), generate());
   console.log(file);
 }

@@ -49,7 +49,7 @@ export function metricsCatalog(root = path.resolve(import.meta.dirname, '..', '.
 }
 
 function registeredIn(source: ts.SourceFile, texts: ReadonlyMap<string, string>): CatalogedMetric[] {
-  const passedOn = new Map<string, Registration>();
+  const wrappers = new Map<string, Registration>();
   const metrics: CatalogedMetric[] = [];
   const calls = descendants(source).filter(ts.isCallExpression);
   for (const call of calls) {
@@ -57,17 +57,17 @@ function registeredIn(source: ts.SourceFile, texts: ReadonlyMap<string, string>)
     const kind = KINDS[calledName(call)];
     if (kind === undefined || name?.getText() !== 'name' || help?.getText() !== 'help') continue;
     const wrapper = ts.findAncestor(call, ts.isVariableDeclaration);
-    if (wrapper !== undefined) passedOn.set(wrapper.name.getText(), { kind, labels: labelsIn(call) });
+    if (wrapper !== undefined) wrappers.set(wrapper.name.getText(), { kind, labels: labelsIn(call) });
   }
   for (const call of calls) {
     const [name, help] = call.arguments;
     if (name === undefined || help === undefined || !ts.isStringLiteral(name) || !NAME.test(name.text)) continue;
     const called = calledName(call);
     const kind = KINDS[called];
-    const registration = kind === undefined ? passedOn.get(called) : { kind, labels: labelsIn(call) };
-    const words = textOf(help, texts);
-    if (registration === undefined || words === null) continue;
-    metrics.push({ name: PREFIX + name.text, ...registration, help: words.replace(/\.$/, '') });
+    const registration = kind === undefined ? wrappers.get(called) : { kind, labels: labelsIn(call) };
+    const description = textOf(help, texts);
+    if (registration === undefined || description === null) continue;
+    metrics.push({ name: PREFIX + name.text, ...registration, help: description.replace(/\.$/, '') });
   }
   return metrics;
 }

@@ -114,8 +114,8 @@ export function settingsPage(): string {
 }
 
 function defaultText(name: SettingName, value: unknown): string {
-  const told = /\(default: (.*)\)$/.exec(SETTINGS[name].help)?.[1];
-  if (told !== undefined) return told;
+  const documented = /\(default: (.*)\)$/.exec(SETTINGS[name].help)?.[1];
+  if (documented !== undefined) return documented;
   if (typeof value === 'number' && UNIT[SETTINGS[name].argument] === 'bytes') return sizeText(value);
   return value === '' || (Array.isArray(value) && value.length === 0) ? 'none' : `\`${String(value)}\``;
 }
@@ -123,9 +123,9 @@ function defaultText(name: SettingName, value: unknown): string {
 function rangeOf(name: SettingName, schema: Node): string {
   let node: Node = schema;
   for (const part of name.split('.')) node = node.properties?.[part] ?? {};
-  const { type, minimum, maximum, enum: words, maxItems } = node;
+  const { type, minimum, maximum, enum: choices, maxItems } = node;
   if (type === 'boolean') return '`true`, `false`';
-  if (words !== undefined) return words.map((word) => `\`${word}\``).join(', ');
+  if (choices !== undefined) return choices.map((choice) => `\`${choice}\``).join(', ');
   if (maxItems !== undefined) return `up to ${maxItems}`;
   if (minimum === undefined) return '';
   const text = UNIT[SETTINGS[name].argument] === 'bytes' ? sizeText : String;

@@ -13,14 +13,14 @@ import path from 'node:path';
 import { build } from 'esbuild';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
-import { APART, licencesOf, root } from './bundling.mjs';
+import { EXTERNAL_PACKAGES, licensesOf, root } from './bundling.mjs';
 
 const modules = path.join(root, 'dist', 'src');
 const clientFolder = path.join(root, 'packages', 'client');
 const manifest = JSON.parse(readFileSync(path.join(clientFolder, 'package.json'), 'utf8'));
-const clientApart = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
+const clientExternals = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
 
-const ENDINGS = { cjs: '.js', esm: '.mjs' };
+const EXTENSIONS = { cjs: '.js', esm: '.mjs' };
 const isIn = (packages, name) => packages.some((each) => name === each || name.startsWith(`${each}/`));
 
 /** Makes an entry point that imports another entry point load that file instead of bundling a copy. */
@@ -33,7 +33,7 @@ function sharedEntries(entries, format) {
     setup({ onResolve }) {
       onResolve({ filter: /^\./ }, ({ path: imported, resolveDir }) => {
         const name = names.get(path.resolve(resolveDir, imported));
-        return name === undefined ? undefined : { path: `./${name}${ENDINGS[format]}`, external: true };
+        return name === undefined ? undefined : { path: `./${name}${EXTENSIONS[format]}`, external: true };
       });
     },
   };
@@ -75,7 +75,7 @@ const withoutProtoLoader = {
 };
 
 /** Bundles the entry points, and returns their source files. */
-async function join(entries, folder, format, { plugins = [], ...options }) {
+async function bundle(entries, folder, format, { plugins = [], ...options }) {
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: Object.entries(entries).map(([name, file]) => ({
@@ -83,7 +83,7 @@ async function join(entries, folder, format, { plugins = [], ...options }) {
       out: name,
     })),
     outdir: folder,
-    outExtension: { '.js': ENDINGS[format] },
+    outExtension: { '.js': EXTENSIONS[format] },
     bundle: true,
     platform: 'node',
     format,
@@ -110,7 +110,7 @@ function copyTypes(file, folder, copied) {
   for (const [, , imported] of code.matchAll(/\b(?:from |import[ (])(['"])(.+?)\1/g)) {
     if (imported.startsWith('.'))
       copyTypes(path.join(path.dirname(file), imported.replace(/\.js$/, '')), folder, copied);
-    else if (!isBuiltin(imported) && !isIn(clientApart, imported)) {
+    else if (!isBuiltin(imported) && !isIn(clientExternals, imported)) {
       throw new Error(
         `the public types in src/${file}.ts need ${imported}: remove the import, or add the package to packages/client/package.json`,
       );
@@ -122,12 +122,12 @@ function copyTypes(file, folder, copied) {
  * There is only one set of declarations, in CommonJS form, which ES modules can import too. So a class has the same
  * type in both formats.
  */
-function writeTypes(entries, folder, endings) {
+function writeTypes(entries, folder, extensions) {
   const copied = new Set();
   for (const [name, file] of Object.entries(entries)) {
     copyTypes(file, path.join(folder, 'types'), copied);
-    for (const ending of endings)
-      writeFileSync(path.join(folder, `${name}${ending}`), `export * from './types/${file}.js';\n`);
+    for (const extension of extensions)
+      writeFileSync(path.join(folder, `${name}${extension}`), `export * from './types/${file}.js';\n`);
   }
 }
 
@@ -139,12 +139,12 @@ function emptyFolder(folder) {
 
 async function buildClient() {
   const folder = emptyFolder(path.join(clientFolder, 'dist'));
-  const external = clientApart;
-  const joined = await Promise.all([
-    join(CLIENT_ENTRIES, folder, 'cjs', { external, plugins: [withoutProtoLoader] }),
-    join(CLIENT_ENTRIES, folder, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
+  const external = clientExternals;
+  const sources = await Promise.all([
+    bundle(CLIENT_ENTRIES, folder, 'cjs', { external, plugins: [withoutProtoLoader] }),
+    bundle(CLIENT_ENTRIES, folder, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
   ]);
-  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(joined.flat()));
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources.flat()));
   writeTypes(CLIENT_ENTRIES, folder, ['.d.ts', '.d.mts']);
   cpSync(path.join(root, 'LICENSE'), path.join(clientFolder, 'LICENSE'));
 }
@@ -152,14 +152,14 @@ async function buildClient() {
 async function buildCommonJs() {
   const folder = emptyFolder(path.join(root, 'dist', 'cjs'));
   const entries = { ...CLIENT_ENTRIES, ...SERVER_ENTRIES };
-  const joined = await join(entries, folder, 'cjs', {
-    external: [...APART, ...clientApart],
+  const sources = await bundle(entries, folder, 'cjs', {
+    external: [...EXTERNAL_PACKAGES, ...clientExternals],
     define: { 'import.meta.url': 'importMetaUrl' },
     banner: {
       js: `'use strict';\nconst importMetaUrl = require('node:url').pathToFileURL(__filename).href;`,
     },
   });
-  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(joined));
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources));
   writeFileSync(path.join(folder, 'package.json'), '{ "type": "commonjs" }\n');
   writeTypes(entries, folder, ['.d.ts']);
 }

@@ -9,7 +9,7 @@ export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
  * Packages that aren't bundled into the program. The first two have native code, the third is loaded only for S3
  * backups, and the rest are loaded only when a client uses gRPC reflection.
  */
-export const APART = [
+export const EXTERNAL_PACKAGES = [
   'classic-level',
   'lz4-napi',
   '@aws-sdk/client-s3',
@@ -19,7 +19,7 @@ export const APART = [
 ];
 
 /** The licenses of all packages that these files belong to. */
-export function licencesOf(files) {
+export function licensesOf(files) {
   const folders = new Set(files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file)?.[0]));
   folders.delete(undefined);
   const texts = [...folders].sort().map((folder) => {

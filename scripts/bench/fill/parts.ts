@@ -5,7 +5,7 @@ import net from 'node:net';
 import path from 'node:path';
 
 import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
-import { inFolder, say, type BenchContext } from '../bench-context.js';
+import { inFolder, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
 import { measureNode } from '../memory/servers.js';
@@ -65,7 +65,7 @@ export async function countWrites(context: BenchContext, fill: Fill, folder: str
     ["the kernel's write_bytes, before the shutdown", kernelBytes],
   ];
   const cells = lines.map(([what, count]) => [what, whole(count), (count / logBytes).toFixed(3)]);
-  say(align([['', 'bytes', 'per byte of log'], ...cells]));
+  print(align([['', 'bytes', 'per byte of log'], ...cells]));
   // Without these checks, a wrong metric or an incomplete trace would pass for a good result.
   if (!(logBytes >= fill.nodes * fill.keys * fill.valueBytes))
     throw new Error('the log is smaller than the values that were written');
@@ -104,7 +104,7 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
     await cluster.stop();
   }
   if (!hasTool(REDIS_PROGRAM)) {
-    say('skipping the Redis restart: Redis is not installed (Debian: redis-tools)');
+    print('skipping the Redis restart: Redis is not installed (Debian: redis-tools)');
     return figures;
   }
   const redisSeconds = await inFolder(context, (own) => timeRedisRestart(context, fill, own));
@@ -116,7 +116,7 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
 export async function measureStalls(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
   const probe = new URL('stall-probe.mjs', import.meta.url).href;
   const cluster = await start(
-    { ...context, nodeWords: [...context.nodeWords, '--import', probe] },
+    { ...context, nodeArgs: [...context.nodeArgs, '--import', probe] },
     fill,
     folder,
   );

@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { say, UsageError, type BenchContext } from '../bench-context.js';
+import { print, UsageError, type BenchContext } from '../bench-context.js';
 
 const STEP_MS_MAX = 600_000;
 
@@ -11,8 +11,8 @@ export async function buildCommit(
   { children, root, scratch }: BenchContext,
   commit: string,
 ): Promise<string> {
-  const run = async (cwd: string, ...words: string[]): Promise<string> =>
-    (await children.run(words.slice(0, 2).join(' '), words, STEP_MS_MAX, cwd)).out.trim();
+  const run = async (cwd: string, ...args: string[]): Promise<string> =>
+    (await children.run(args.slice(0, 2).join(' '), args, STEP_MS_MAX, cwd)).out.trim();
   const hash = await run(
     root,
     'git',
@@ -23,7 +23,7 @@ export async function buildCommit(
   ).catch(() => {
     throw new UsageError(`--base: commit "${commit}" was not found in this repository`);
   });
-  say(`building the base, ${await run(root, 'git', 'log', '-1', '--format=%h of %as', hash)}`);
+  print(`building the base, ${await run(root, 'git', 'log', '-1', '--format=%h of %as', hash)}`);
   const folder = path.join(scratch, 'base');
   const archive = path.join(scratch, 'base.tar');
   mkdirSync(folder);

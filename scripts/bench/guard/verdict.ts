@@ -23,7 +23,7 @@ export interface RowVerdict {
  * Uses the median ratio, so one noisy round doesn't change the result. A row fails unless it was measured in most
  * rounds.
  */
-export function judgeRow(
+export function checkRow(
   row: string,
   ours: Results,
   base: Results,
@@ -38,8 +38,7 @@ export function judgeRow(
   if (cpu === null || rate === null || 2 * cpu.count <= rounds) {
     const why = [...ours.whyNot(row), ...base.whyNot(row).map((text) => `the base: ${text}`)];
     problem = [`measured in ${cpu?.count ?? 0} of ${rounds} rounds`, ...why].join('; ');
-  } else if (cpu.median > bounds.cpuRatioMax)
-    problem = `more than ${bounds.cpuRatioMax} x the CPU time`;
+  } else if (cpu.median > bounds.cpuRatioMax) problem = `more than ${bounds.cpuRatioMax} x the CPU time`;
   else if (rate.median < bounds.rateRatioMin) problem = `less than ${bounds.rateRatioMin} x the rate`;
   return { row, cpu, rate, problem };
 }

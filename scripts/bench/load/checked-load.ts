@@ -20,7 +20,7 @@ const TICK_MS = 5;
 interface Counter {
   readonly key: string;
   /** The highest value returned so far. */
-  told: number;
+  highest: number;
   /** INCRs with an unknown outcome. */
   unknown: number;
   isOpen: boolean;
@@ -39,7 +39,7 @@ export class CheckedLoad {
   private readonly counters: Counter[];
   private lastWriteMs = performance.now();
   private isRunning = true;
-  private readonly over: Promise<void>;
+  private readonly finished: Promise<void>;
 
   constructor(
     private readonly client: CounterClient,
@@ -48,13 +48,13 @@ export class CheckedLoad {
   ) {
     this.counters = Array.from({ length: counters }, (_, i) => ({
       key: `counter:${i}`,
-      told: 0,
+      highest: 0,
       unknown: 0,
       isOpen: false,
       // Half of the counters start with a read. Otherwise there would be whole rounds without writes.
       isReadNext: i % 2 === 1,
     }));
-    this.over = this.run();
+    this.finished = this.run();
   }
 
   /** Resets the statistics for the next measurement interval. */
@@ -68,7 +68,7 @@ export class CheckedLoad {
 
   async stop(): Promise<void> {
     this.isRunning = false;
-    await this.over;
+    await this.finished;
     while (this.counters.some(({ isOpen }) => isOpen)) await sleep(TICK_MS);
     for (const counter of this.counters) await this.ask(counter, performance.now(), true);
   }
@@ -116,13 +116,13 @@ export class CheckedLoad {
   }
 
   private check(counter: Counter, answer: number, isRead: boolean): void {
-    const least = counter.told + (isRead ? 0 : 1);
+    const least = counter.highest + (isRead ? 0 : 1);
     const most = least + counter.unknown;
     if (answer < least || answer > most)
       this.violations.push(
         `${counter.key}: ${isRead ? 'read' : 'INCR returned'} ${answer}, expected ${least} to ${most}`,
       );
     counter.unknown -= Math.min(counter.unknown, Math.max(0, answer - least));
-    counter.told = Math.max(counter.told, answer);
+    counter.highest = Math.max(counter.highest, answer);
   }
 }

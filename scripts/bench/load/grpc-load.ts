@@ -6,9 +6,9 @@ import { credentials, loadPackageDefinition } from '@grpc/grpc-js';
 import type { Client, GrpcObject, ServiceClientConstructor, ServiceError } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 
-import { Meter, readConfig, untilAnswered } from './meter.js';
+import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
-import { Dice, keyName } from './random.js';
+import { Random, keyName } from './random.js';
 
 export interface GrpcLoadConfig extends Timing {
   readonly protoFile: string;
@@ -33,26 +33,26 @@ const channels = config.addresses.map(
 );
 const isRead = config.mode === 'reads';
 const value = Buffer.alloc(config.valueBytes, 'x');
-let openCount = 0;
+let inFlight = 0;
 
-const over = meter.run();
+const finished = meter.run();
 for (let i = 0; i < config.clients; i++) keepBusy(i);
-await over;
-await untilAnswered(() => openCount);
+await finished;
+await untilNoneInFlight(() => inFlight);
 meter.print();
 channels.forEach((channel) => channel.close());
 
 function keepBusy(client: number): void {
-  const dice = new Dice(client);
+  const random = new Random(client);
   const channel = channels[client % channels.length] as Client & Record<'get' | 'set', Call>;
   const next = (): void => {
     if (!meter.isRunning) return;
-    const key = Buffer.from(keyName(dice.below(config.keys)));
+    const key = Buffer.from(keyName(random.below(config.keys)));
     const startedMs = performance.now();
-    openCount++;
+    inFlight++;
     const done = (error: ServiceError | null): void => {
-      openCount--;
-      meter.onAnswer(performance.now() - startedMs, error?.message ?? null, isRead);
+      inFlight--;
+      meter.onReply(performance.now() - startedMs, error?.message ?? null, isRead);
       // An immediate rejection must not cause an endless loop within one event loop turn.
       if (error) setTimeout(next, 1);
       else next();

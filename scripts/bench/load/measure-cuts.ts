@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { table } from '../../docs/table.js';
-import { say, type BenchContext } from '../bench-context.js';
+import { print, type BenchContext } from '../bench-context.js';
 import { until } from '../processes/children.js';
 import { median } from '../results/statistics.js';
 import type { RunningQuorate } from '../systems/quorate.js';
@@ -39,13 +39,13 @@ export async function measureCuts(
   try {
     await sleep(WARM_MS);
     const without = await measure();
-    const words = ['backup', 'archive', 'archive', '--interval', '1s', '--json'];
-    const command = [process.execPath, program, ...words, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
+    const args = ['backup', 'archive', 'archive', '--interval', '1s', '--json'];
+    const command = [process.execPath, program, ...args, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
     const archiver = children.start('the archiver', command, log, scratch);
     await until(() => pausesMs().length > 0, 'the archive has its first backup', BACKUP_MS_MAX);
     const during = await measure();
     await archiver.stop();
-    say(
+    print(
       table(
         [
           `${WRITES_PER_SECOND} writes per second`,
@@ -61,7 +61,7 @@ export async function measureCuts(
     );
     const pauses = pausesMs();
     const longestMs = Math.max(...pauses);
-    say(
+    print(
       `${pauses.length} cuts: the median write pause was ${median(pauses)} ms, and the longest was ${longestMs} ms` +
         `(goal: at most ${PAUSE_MS_GOAL}, ${longestMs <= PAUSE_MS_GOAL ? 'met' : 'MISSED'})`,
     );

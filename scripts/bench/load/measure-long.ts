@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 
 import { electionsOf } from '../../../chaos/processes/parse-metrics.js';
-import { say } from '../bench-context.js';
+import { print } from '../bench-context.js';
 import type { RunningQuorate } from '../systems/quorate.js';
 import type { Command, LongRequest } from './long-requests.js';
 
@@ -30,10 +30,10 @@ export async function measureLong(
   // Encode the request before the PINGs start, so that this process doesn't delay them.
   const answered = send(client, commands());
   const beganMs = performance.now();
-  let isOver = false;
+  let isDone = false;
   const waits = pingers.map(async (pinger) => {
     let longestMs = 0;
-    for (; !isOver; await sleep(PING_PAUSE_MS)) {
+    for (; !isDone; await sleep(PING_PAUSE_MS)) {
       const sentMs = performance.now();
       await pinger.ping();
       longestMs = Math.max(longestMs, performance.now() - sentMs);
@@ -45,12 +45,12 @@ export async function measureLong(
   const tookMs = performance.now() - beganMs;
   // Followers finish later than the leader.
   await sleep(2000);
-  isOver = true;
+  isDone = true;
   const longestMs = Math.max(...(await Promise.all(waits)));
   const elections = electionsOf(await cluster.metrics()) - electionsBefore;
   for (const each of [client, ...pingers]) each.disconnect();
   const outcome = reply instanceof Error ? reply.message.split(';')[0] : 'succeeded';
-  say(
+  print(
     `${name}: ${tookMs.toFixed(0)} ms, longest PING ${longestMs.toFixed(0)} ms, ${elections} elections; ${outcome}`,
   );
   return elections;

@@ -37,7 +37,7 @@ export class Meter {
   /**
    * For an open loop, replies after the window count in the latencies. Otherwise a stall at the end would be missed.
    */
-  countsLateAnswers = false;
+  countsLateReplies = false;
   private readonly latencies = new LatencyHistogram();
   private inWindow = false;
   private errors = 0;
@@ -65,14 +65,14 @@ export class Meter {
   }
 
   /** Records a reply. `error` is its error text, or null. */
-  onAnswer(latencyMs: number, error: string | null, isRead: boolean): void {
+  onReply(latencyMs: number, error: string | null, isRead: boolean): void {
     if (error !== null) {
       this.errors++;
       if (this.errorText === '') this.errorText = error;
       return;
     }
     if (isRead) this.readsAnswered++;
-    if (this.inWindow || (this.countsLateAnswers && !this.isRunning)) this.latencies.add(latencyMs);
+    if (this.inWindow || (this.countsLateReplies && !this.isRunning)) this.latencies.add(latencyMs);
   }
 
   open(): void {
@@ -117,10 +117,9 @@ export function readConfig<T>(): T {
 }
 
 /** Waits up to five seconds until no requests are in flight. */
-export async function untilAnswered(openCount: () => number): Promise<void> {
+export async function untilNoneInFlight(inFlight: () => number): Promise<void> {
   const endMs = performance.now() + 5000;
-  while (openCount() > 0 && performance.now() < endMs)
-    await new Promise((resolve) => setTimeout(resolve, 10));
+  while (inFlight() > 0 && performance.now() < endMs) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
 function ownCpuSeconds(): number {

@@ -1,5 +1,5 @@
 /** Fast, repeatable random numbers for load generators. It uses xorshift, with one stream per seed. */
-export class Dice {
+export class Random {
   private state: number;
 
   constructor(seed: number) {
@@ -22,11 +22,11 @@ export function keyName(number: number): string {
 
 /** Picks from the given key numbers, where key n has a weight of 1 / (n + 1) ^ `exponent`. */
 export function zipfPicker(keys: Uint32Array, exponent: number, seed: number): () => number {
-  const dice = new Dice(seed);
+  const random = new Random(seed);
   let total = 0;
   const sums = Float64Array.from(keys, (key) => (total += (key + 1) ** -exponent));
   return () => {
-    const drawn = (dice.below(2 ** 32) / 2 ** 32) * total;
+    const drawn = (random.below(2 ** 32) / 2 ** 32) * total;
     let low = 0;
     for (let high = sums.length - 1; low < high;) {
       const middle = (low + high) >>> 1;

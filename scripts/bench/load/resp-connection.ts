@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 
 import type { Meter } from './meter.js';
 import { openSocket } from './open-socket.js';
-import { Dice, keyName } from './random.js';
+import { Random, keyName } from './random.js';
 import { ReplyScanner } from './reply-scanner.js';
 
 const KEY_BYTES = keyName(0).length;
@@ -49,12 +49,12 @@ export class RespConnection {
   /** Called when the last command in flight gets its reply. */
   onIdle: () => void = () => undefined;
   /** Chooses the key of each command that `send` sends; by default all keys of the node are equally likely. */
-  nextKey = (): number => this.keys[this.dice.below(this.keys.length)] as number;
+  nextKey = (): number => this.keys[this.random.below(this.keys.length)] as number;
   private readonly socket: Socket;
   /** When each command was due, in order. Entries before `answered` are finished. */
   private due: number[] = [];
   private answered = 0;
-  private readonly dice: Dice;
+  private readonly random: Random;
   /** The bytes before and after the key, for each kind of command. */
   private readonly frames: readonly (readonly Buffer[])[];
   private readonly commandBytesMax: number;
@@ -69,7 +69,7 @@ export class RespConnection {
     private readonly onBroken: (why: string) => void,
     caFile = '',
   ) {
-    this.dice = new Dice(seed);
+    this.random = new Random(seed);
     const frames = (command === 'mix' ? (['SET', 'GET'] as const) : [command]).map((one) =>
       frameOf(one, valueBytes),
     );
@@ -80,11 +80,11 @@ export class RespConnection {
     this.socket.on('data', (bytes) => scanner.feed(bytes));
     this.socket.on('error', (error) => this.onBroken(error.message));
     this.socket.on('close', () => {
-      if (this.openCount > 0) this.onBroken(`${address} closed the connection`);
+      if (this.inFlight > 0) this.onBroken(`${address} closed the connection`);
     });
   }
 
-  get openCount(): number {
+  get inFlight(): number {
     return this.due.length - this.answered;
   }
 
@@ -106,11 +106,14 @@ export class RespConnection {
   }
 
   private write(count: number, nextKey: () => number, dueMs: number, betweenMs: number): void {
-    const { frames, dice } = this;
+    const { frames, random } = this;
     const bytes = Buffer.allocUnsafe(count * this.commandBytesMax);
     let at = 0;
     for (let i = 0; i < count; i++) {
-      const frame = frames[frames.length === 1 ? 0 : dice.below(frames.length)] as readonly [Buffer, Buffer];
+      const frame = frames[frames.length === 1 ? 0 : random.below(frames.length)] as readonly [
+        Buffer,
+        Buffer,
+      ];
       at += frame[0].copy(bytes, at);
       at += bytes.write(keyName(nextKey()), at, 'latin1');
       at += frame[1].copy(bytes, at);
@@ -121,7 +124,7 @@ export class RespConnection {
 
   private onReply(error: string | null): void {
     const dueMs = this.due[this.answered++] as number;
-    this.meter.onAnswer(performance.now() - dueMs, error, this.command === 'GET');
+    this.meter.onReply(performance.now() - dueMs, error, this.command === 'GET');
     if (this.answered < this.due.length) {
       // Drop finished entries periodically, so that the list doesn't keep growing.
       if (this.answered >= 4096) {

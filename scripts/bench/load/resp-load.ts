@@ -9,11 +9,11 @@
  * - `fill`: every key is written once, and the process exits.
  */
 import { slotOfKey } from '../../../src/base/index.js';
-import { Meter, readConfig, untilAnswered } from './meter.js';
+import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { keyName, zipfPicker } from './random.js';
 import { loadLimiter, RespConnection } from './resp-connection.js';
-import { askForSlotMap } from './slot-map.js';
+import { fetchSlotMap } from './slot-map.js';
 
 export interface RespLoadConfig extends Timing {
   /** With `slotMap`, the map is fetched from the first address. Otherwise clients are spread over all addresses. */
@@ -34,7 +34,7 @@ export interface RespLoadConfig extends Timing {
 
 const TICK_MS = 1;
 /** A paced run stops sending when this many commands are in flight, to bound memory when the server falls behind. */
-const OPEN_MAX = 100_000;
+const IN_FLIGHT_MAX = 100_000;
 
 interface Target {
   readonly address: string;
@@ -65,7 +65,7 @@ if (zipf !== undefined) {
   const pickers = targets.map(({ keys }, seed) => zipfPicker(keys, zipf, seed));
   connections.forEach((connection, i) => (connection.nextKey = pickers[i % targets.length] as () => number));
 }
-const openCount = (): number => connections.reduce((sum, connection) => sum + connection.openCount, 0);
+const inFlight = (): number => connections.reduce((sum, connection) => sum + connection.inFlight, 0);
 
 if (config.mode === 'fill') await fill();
 else await drive();
@@ -73,12 +73,12 @@ meter.print();
 connections.forEach((connection) => connection.close());
 
 async function drive(): Promise<void> {
-  const over = meter.run();
+  const finished = meter.run();
   if (config.perSecond > 0) pace();
   else for (const connection of connections) keepBusy(connection);
-  await over;
-  await untilAnswered(openCount);
-  if (config.perSecond > 0 && openCount() > 0) meter.isBehind = true;
+  await finished;
+  await untilNoneInFlight(inFlight);
+  if (config.perSecond > 0 && inFlight() > 0) meter.isBehind = true;
 }
 
 function keepBusy(connection: RespConnection): void {
@@ -90,7 +90,7 @@ function keepBusy(connection: RespConnection): void {
 }
 
 function pace(): void {
-  meter.countsLateAnswers = true;
+  meter.countsLateReplies = true;
   const startedMs = performance.now();
   const betweenMs = 1000 / config.perSecond;
   let sent = 0;
@@ -98,7 +98,7 @@ function pace(): void {
   const tick = (): void => {
     if (!meter.isRunning) return;
     const due = Math.floor((performance.now() - startedMs) / betweenMs) + 1 - sent;
-    if (due > 0 && openCount() + due > OPEN_MAX) meter.isBehind = true;
+    if (due > 0 && inFlight() + due > IN_FLIGHT_MAX) meter.isBehind = true;
     else if (due > 0) {
       const each = Math.max(1, Math.ceil(due / connections.length));
       for (let left = due; left > 0; left -= each) {
@@ -156,7 +156,7 @@ async function findTargets(): Promise<Target[]> {
       keys: config.mode === 'fill' ? all.filter((key) => key % count === node) : all,
     }));
   }
-  const { addresses, ownerOf } = await askForSlotMap(config.addresses[0] ?? '', config.ca ?? '');
+  const { addresses, ownerOf } = await fetchSlotMap(config.addresses[0] ?? '', config.ca ?? '');
   const owned: number[][] = addresses.map(() => []);
   for (const key of all) owned[ownerOf[slotOfKey(Buffer.from(keyName(key)))] as number]?.push(key);
   return addresses

@@ -80,8 +80,7 @@ async function nearHits(): Promise<Figure[]> {
   const getOrLoadNs = await timeOf((key) => rows.getOrLoad(key, load));
   const { hits, nearHits: near } = rows.stats();
   const share = (near - before.nearHits) / (hits - before.hits);
-  if (share < 0.99)
-    throw new Error(`the near cache served only ${(100 * share).toFixed(1)} % of the reads`);
+  if (share < 0.99) throw new Error(`the near cache served only ${(100 * share).toFixed(1)} % of the reads`);
   return [
     { value: getNs, unit: 'ns for `get`' },
     { value: getOrLoadNs, unit: 'ns for `getOrLoad`' },

@@ -3,9 +3,9 @@
  * Each operation is randomly a read or a write. The same load can run through ioredis for comparison.
  */
 import type { CacheClient as SdkClient } from '../../../src/sdk.js';
-import { Meter, readConfig, untilAnswered } from './meter.js';
+import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
-import { Dice, keyName } from './random.js';
+import { Random, keyName } from './random.js';
 
 export interface SdkLoadConfig extends Timing {
   /** The path of the `client` entry point in the build under test, or null to use ioredis. */
@@ -28,12 +28,12 @@ const config = readConfig<SdkLoadConfig>();
 const meter = new Meter(config);
 const client = await (config.sdkFile === null ? connectIoredis() : connectSdk(config.sdkFile));
 const value = Buffer.alloc(config.valueBytes, 120);
-let openCount = 0;
+let inFlight = 0;
 
-const over = meter.run();
+const finished = meter.run();
 for (let i = 0; i < config.clients * config.pipeline; i++) void keepBusy(i);
-await over;
-await untilAnswered(() => openCount);
+await finished;
+await untilNoneInFlight(() => inFlight);
 meter.print();
 await client.close();
 
@@ -62,20 +62,20 @@ async function connectIoredis(): Promise<CacheClient> {
 }
 
 async function keepBusy(seed: number): Promise<void> {
-  const dice = new Dice(seed);
+  const random = new Random(seed);
   while (meter.isRunning) {
-    const key = keyName(dice.below(config.keys));
-    const isRead = dice.below(2) === 0;
+    const key = keyName(random.below(config.keys));
+    const isRead = random.below(2) === 0;
     const startedMs = performance.now();
     let error: string | null = null;
-    openCount++;
+    inFlight++;
     try {
       await (isRead ? client.get(key) : client.set(key, value));
     } catch (thrown) {
       error = thrown instanceof Error ? thrown.message : String(thrown);
     }
-    openCount--;
-    meter.onAnswer(performance.now() - startedMs, error, isRead);
+    inFlight--;
+    meter.onReply(performance.now() - startedMs, error, isRead);
     if (error !== null) await new Promise((resolve) => setTimeout(resolve, 1));
   }
 }

@@ -3,7 +3,7 @@ import { openSocket } from './open-socket.js';
 import { parseReply, slotOwners } from './resp-values.js';
 
 /** Retries for up to ten seconds, because a shard's slots briefly have no owner during an election. */
-export async function askForSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
+export async function fetchSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
   const endMs = performance.now() + 10_000;
   for (;;) {
     const answer = await ask(address, caFile, ['CLUSTER', 'SLOTS']);
@@ -16,7 +16,7 @@ export async function askForSlotMap(address: string, caFile: string): Promise<Re
   }
 }
 
-function ask(address: string, caFile: string, words: readonly string[]): Promise<ReturnType<typeof slotsOf>> {
+function ask(address: string, caFile: string, args: readonly string[]): Promise<ReturnType<typeof slotsOf>> {
   return new Promise((resolve, reject) => {
     const socket = openSocket(address, caFile);
     let text = '';
@@ -32,7 +32,7 @@ function ask(address: string, caFile: string, words: readonly string[]): Promise
       }
       socket.destroy();
     });
-    socket.write(`*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
+    socket.write(`*${args.length}\r\n${args.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
   });
 }
 

@@ -22,7 +22,7 @@ export class SteadyWrites {
   private pauseMs = 0;
   private lastReplyMs = performance.now();
   private isRunning = true;
-  private readonly over: Promise<void>;
+  private readonly finished: Promise<void>;
 
   constructor(
     private readonly client: RespClient,
@@ -30,7 +30,7 @@ export class SteadyWrites {
     /** Returns the nth command, counting from 0. */
     private readonly commandOf: (n: number) => readonly (string | number)[],
   ) {
-    this.over = this.run();
+    this.finished = this.run();
   }
 
   /** Returns the statistics since the last call. A pause that is still in progress counts too. */
@@ -50,7 +50,7 @@ export class SteadyWrites {
   /** Resolves when every write has its reply. */
   async stop(): Promise<void> {
     this.isRunning = false;
-    await this.over;
+    await this.finished;
     this.client.close();
   }
 

@@ -10,7 +10,7 @@ import { memcachedDialect, respDialect, type Request } from './dialects.js';
 import { Meter, readConfig, type Timing } from './meter.js';
 import { openSocket } from './open-socket.js';
 import { keyName } from './random.js';
-import { askForSlotMap } from './slot-map.js';
+import { fetchSlotMap } from './slot-map.js';
 import { OperationSource, type WorkloadName } from './ycsb.js';
 
 export interface YcsbLoadConfig extends Timing {
@@ -27,7 +27,7 @@ const config = readConfig<YcsbLoadConfig>();
 const meter = new Meter(config);
 const dialect = (config.protocol === 'memcached' ? memcachedDialect : respDialect)(config.valueBytes);
 const source = new OperationSource(config.workload, config.keys);
-const map = config.protocol === 'cluster' ? await askForSlotMap(config.address, '') : null;
+const map = config.protocol === 'cluster' ? await fetchSlotMap(config.address, '') : null;
 
 class Connection {
   readonly socket: Socket;
@@ -71,7 +71,7 @@ async function runClient(): Promise<void> {
     let error = await connection.send(reads ? dialect.read(key, count) : dialect.write(key));
     if (kind === 'readModifyWrite') error ??= await connection.send(dialect.write(key));
     if (kind === 'insert' && error === null) source.onInserted(key);
-    meter.onAnswer(performance.now() - startedMs, error, reads);
+    meter.onReply(performance.now() - startedMs, error, reads);
   }
   for (const { socket } of connections) socket.destroy();
 }

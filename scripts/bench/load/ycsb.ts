@@ -2,7 +2,7 @@
  * Generates the operations and keys of the Yahoo! Cloud Serving Benchmark's core workloads (Cooper et al., 2010). Pure.
  * Here a record is one value, and a scan reads consecutively numbered keys, because a cache doesn't order its keys.
  */
-import { Dice, zipfPicker } from './random.js';
+import { Random, zipfPicker } from './random.js';
 
 export type OperationKind = 'read' | 'update' | 'insert' | 'scan' | 'readModifyWrite';
 
@@ -49,7 +49,7 @@ const SCATTER = 15_485_863;
 
 export class OperationSource {
   private readonly workload: Workload;
-  private readonly dice = new Dice(1);
+  private readonly random = new Random(1);
   /** Returns a popularity rank, where 0 is the most frequent. */
   private readonly nextRank: () => number;
   private nextInsert: number;
@@ -74,10 +74,10 @@ export class OperationSource {
 
   next(): Operation {
     const { usual, other, otherPercent } = this.workload;
-    const kind = this.dice.below(100) < otherPercent ? other : usual;
+    const kind = this.random.below(100) < otherPercent ? other : usual;
     if (kind === 'insert') return { kind, key: this.nextInsert++, count: 1 };
     const key = this.nextKey();
-    const count = kind === 'scan' ? Math.min(1 + this.dice.below(SCAN_KEYS_MAX), this.keys - key) : 1;
+    const count = kind === 'scan' ? Math.min(1 + this.random.below(SCAN_KEYS_MAX), this.keys - key) : 1;
     return { kind, key, count };
   }
 
@@ -86,8 +86,8 @@ export class OperationSource {
   }
 
   private nextKey(): number {
-    const { keys, inserted, dice, workload } = this;
-    if (workload.keys === 'uniform') return dice.below(keys);
+    const { keys, inserted, random, workload } = this;
+    if (workload.keys === 'uniform') return random.below(keys);
     const rank = this.nextRank();
     if (workload.keys === 'zipfian') return (rank * SCATTER) % keys;
     return inserted[inserted.length - 1 - rank] ?? keys - 1 - (rank - inserted.length);

@@ -25,10 +25,10 @@ const ROUNDS_MAX = 30;
 const NOISE_BYTES = 128 * 1024;
 const NOW_MS = 1_800_000_000_000;
 
-const [kind = '', keyWords = '', shardWords = '1', expiryWords = '0'] = process.argv.slice(2);
-const keyCount = Number(keyWords);
-const shardCount = Number(shardWords);
-const hasExpiry = expiryWords === '1';
+const [kind = '', keysArg = '', shardsArg = '1', expiryArg = '0'] = process.argv.slice(2);
+const keyCount = Number(keysArg);
+const shardCount = Number(shardsArg);
+const hasExpiry = expiryArg === '1';
 const key = new Uint8Array(KEY_BYTES);
 const keyText = Buffer.from(key.buffer);
 const value = new Uint8Array(VALUE_BYTES + 1).fill(7);

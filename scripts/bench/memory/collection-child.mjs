@@ -10,7 +10,7 @@ import { beginCall, commandNamed, createKv, NO_FEED, putValue } from '../../../d
 const ENTRY_COMMANDS = 100;
 const WARM_UP_COUNT = 30_000;
 
-const [countText = '', name = '', ...words] = process.argv.slice(2);
+const [countText = '', name = '', ...args] = process.argv.slice(2);
 const kv = createKv({ hashSeed: 42, valueBytesMax: 1024, firstSlot: 0, lastSlot: 16_383, feed: NO_FEED });
 const entry = new ByteWriter();
 const command = new ByteWriter();
@@ -29,7 +29,7 @@ function apply(commandName, count) {
     for (let n = first; n < first + ENTRY_COMMANDS; n++) {
       command.reset();
       beginCall(command, commandNamed(commandName));
-      for (const word of words) putValue(command, Buffer.from(wordOf(word, n)));
+      for (const word of args) putValue(command, Buffer.from(wordOf(word, n)));
       appendCommand(entry, command.buffer, 0, command.length);
     }
     finishEntry(entry, 1_800_000_000_000 + index, ENTRY_COMMANDS);
@@ -46,9 +46,9 @@ async function residentBytes() {
 }
 
 // The warm-up uses a different key, which isn't deleted.
-words[0] = 'warm-up';
+args[0] = 'warm-up';
 apply(name.toLowerCase(), WARM_UP_COUNT);
-words[0] = 'measured';
+args[0] = 'measured';
 const before = await residentBytes();
 apply(name.toLowerCase(), Number(countText));
 console.log((await residentBytes()) - before);

@@ -23,18 +23,8 @@ export async function measureNode(context: BenchContext, folder: string, keys: n
 
 export async function measureRedis(context: BenchContext, folder: string, keys: number): Promise<number> {
   const [port = 0] = await freePorts(1);
-  const words = [
-    'redis-server',
-    '--port',
-    String(port),
-    '--bind',
-    '127.0.0.1',
-    '--dir',
-    folder,
-    '--save',
-    '',
-  ];
-  const child = context.children.start('redis-server', words, path.join(folder, 'redis.log'), folder);
+  const args = ['redis-server', '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', ''];
+  const child = context.children.start('redis-server', args, path.join(folder, 'redis.log'), folder);
   await until(() => isListening(port), 'redis-server is listening', 20_000);
   return measure(port, child.pid, keys).finally(() => child.stop());
 }

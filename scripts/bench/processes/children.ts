@@ -1,5 +1,5 @@
 /**
- * Tracks the benchmark's child processes by pid, so that `endAll` leaves none behind however the run exits. If
+ * Tracks the benchmark's child processes by pid, so that `stopAll` leaves none behind however the run exits. If
  * `setpriv` is installed, the kernel also kills them when this process is killed.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -12,14 +12,14 @@ import { parseProcStat } from './parse-output.js';
 const STOP_MS_MAX = 10_000;
 const OUTPUT_CHARS_MAX = 1_000_000;
 
-export interface Ended {
+export interface RunResult {
   readonly out: string;
   /** The process's total user and system CPU time. */
   readonly cpuSeconds: number;
 }
 
 export class Child {
-  isEnded = false;
+  hasExited = false;
   code: number | null = null;
   readonly ended: Promise<void>;
 
@@ -29,7 +29,7 @@ export class Child {
   ) {
     this.ended = new Promise((resolve) => {
       const finish = (code: number | null): void => {
-        this.isEnded = true;
+        this.hasExited = true;
         this.code = code;
         resolve();
       };
@@ -44,7 +44,7 @@ export class Child {
 
   /** Sends SIGTERM, followed by SIGKILL if the process doesn't exit in time. */
   async stop(): Promise<void> {
-    if (this.isEnded) return;
+    if (this.hasExited) return;
     this.process.kill('SIGTERM');
     const timer = setTimeout(() => this.process.kill('SIGKILL'), STOP_MS_MAX);
     await this.ended;
@@ -73,7 +73,7 @@ export class Children {
     timeoutMs: number,
     cwd: string,
     env = process.env,
-  ): Promise<Ended> {
+  ): Promise<RunResult> {
     const cpuBefore = cpuOfEndedChildren();
     const child = this.spawn(name, command, { stdio: ['ignore', 'pipe', 'pipe'], detached: true, cwd, env });
     let out = '';
@@ -100,14 +100,14 @@ export class Children {
     }, timeoutMs);
     await closed;
     clearTimeout(timer);
-    const said = (err.trim() || out.trim()).slice(-400);
-    if (isLate) throw new Error(`${name} did not finish within ${Math.round(timeoutMs / 1000)} s: ${said}`);
-    if (child.code !== 0) throw new Error(`${name} failed: ${said}`);
+    const output = (err.trim() || out.trim()).slice(-400);
+    if (isLate) throw new Error(`${name} did not finish within ${Math.round(timeoutMs / 1000)} s: ${output}`);
+    if (child.code !== 0) throw new Error(`${name} failed: ${output}`);
     return { out, cpuSeconds: cpuOfEndedChildren() - cpuBefore };
   }
 
   /** Stops all remaining processes. No process can be started afterward. */
-  async endAll(): Promise<void> {
+  async stopAll(): Promise<void> {
     this.closed = true;
     await Promise.all([...this.alive].map((child) => child.stop()));
   }
@@ -125,16 +125,16 @@ export class Children {
 
   private spawn(name: string, command: readonly string[], options: Parameters<typeof spawn>[2]): Child {
     if (this.closed) throw new Error('the benchmark is shutting down');
-    const [program = '', ...words] = [...DIE_WITH_PARENT, ...command];
-    const child = new Child(name, spawn(program, words, options));
+    const [program = '', ...args] = [...DIE_WITH_PARENT, ...command];
+    const child = new Child(name, spawn(program, args, options));
     this.alive.add(child);
     void child.ended.then(() => this.alive.delete(child));
     return child;
   }
 }
 
-export function hasTool(name: string, word = '--version'): boolean {
-  return spawnSync(name, [word], { stdio: 'ignore', timeout: 5000 }).error === undefined;
+export function hasTool(name: string, arg = '--version'): boolean {
+  return spawnSync(name, [arg], { stdio: 'ignore', timeout: 5000 }).error === undefined;
 }
 
 /**
@@ -166,7 +166,8 @@ export async function until(
 ): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`timed out after ${timeoutMs / 1000} s waiting until ${what}`);
+    if (performance.now() > endMs)
+      throw new Error(`timed out after ${timeoutMs / 1000} s waiting until ${what}`);
     await sleep(50);
   }
 }

@@ -24,7 +24,7 @@ const ERROR_SHARE_MAX = 0.01;
 /** A million writes take a long time, regardless of `--seconds`. */
 const SDK_CASE_MS_MAX = 180_000;
 /** The initial number of operations per command in flight, used to size the warm-up. */
-const FIRST_COUNT_PER_OPEN = 20;
+const INITIAL_COUNT_PER_IN_FLIGHT = 20;
 
 /** A sample, and the number of reads served between the two readings of the servers' counters. */
 export interface Driven {
@@ -49,7 +49,7 @@ async function countedRun(
   const { seconds } = context.options;
   let expected = context.lastRates?.get(row.id);
   if (expected === undefined) {
-    const guess = await run(open * FIRST_COUNT_PER_OPEN);
+    const guess = await run(open * INITIAL_COUNT_PER_IN_FLIGHT);
     expected = (await run(planCount(guess.rate.perSecond, warmSecondsOf(context), open))).rate.perSecond;
   }
   const count = planCount(expected, seconds, open);
@@ -68,7 +68,7 @@ async function countedRun(
     errors: rate.errors,
     notes: [],
   };
-  refuseErrors(rate.errors, count, '');
+  checkErrorRate(rate.errors, count, '');
   return { sample, reads: row.load === 'reads' ? count - rate.errors : 0 };
 }
 
@@ -104,9 +104,9 @@ function runEtcdLoad(
 ): Promise<{ readonly out: string; readonly cpuSeconds: number }> {
   const { keys, valueBytes } = context.options;
   // prettier-ignore
-  const words = ['-endpoints', endpoints.join(','), '-clients', clients, '-n', count, '-mode', mode,
+  const args = ['-endpoints', endpoints.join(','), '-clients', clients, '-n', count, '-mode', mode,
     '-value', valueBytes, '-keys', keys, ...more];
-  const command = [context.etcdload ?? 'etcdload', ...words.map(String)];
+  const command = [context.etcdload ?? 'etcdload', ...args.map(String)];
   return context.children.run('etcdload', command, limitMs(context), context.scratch);
 }
 
@@ -149,9 +149,9 @@ export function runRedisBenchmark(
   count: number,
 ): Promise<{ readonly out: string; readonly cpuSeconds: number }> {
   // prettier-ignore
-  const words = ['-h', '127.0.0.1', '-p', target.port, '-t', test.toLowerCase(), '-c', clients, '-P', pipeline,
+  const args = ['-h', '127.0.0.1', '-p', target.port, '-t', test.toLowerCase(), '-c', clients, '-P', pipeline,
     '-n', count, '-r', target.keys, '-d', context.options.valueBytes, '--csv', '--precision', 3];
-  const command = ['redis-benchmark', ...words.map(String), ...(target.cluster ? ['--cluster'] : [])];
+  const command = ['redis-benchmark', ...args.map(String), ...(target.cluster ? ['--cluster'] : [])];
   return context.children.run('redis-benchmark', command, limitMs(context), context.scratch);
 }
 
@@ -167,7 +167,9 @@ export async function driveResp(context: BenchContext, row: Row, target: RespTar
   } satisfies RespLoadConfig);
   const notes: string[] = [];
   if (result.isBehind || (perSecond > 0 && result.perSecond < 0.95 * perSecond)) {
-    notes.push(`the target rate was not reached: ${Math.round(result.perSecond)}/s instead of ${Math.round(perSecond)}/s`);
+    notes.push(
+      `the target rate was not reached: ${Math.round(result.perSecond)}/s instead of ${Math.round(perSecond)}/s`,
+    );
   }
   return drivenFrom(result, notes, perSecond);
 }
@@ -197,13 +199,13 @@ const FILLS_MAX = 3;
 export async function fillResp(context: BenchContext, target: RespTarget): Promise<void> {
   const shape = { mode: 'fill', clients: 12, pipeline: 64, perSecond: 0 } as const;
   const config: RespLoadConfig = { ...target, ...timing(context), ...shape, ...keysOf(context) };
-  let said = '';
+  let problem = '';
   for (let i = 0; i < FILLS_MAX; i++) {
     const { operations, errorText } = await runGenerator(context, 'resp-load.ts', config);
     if (operations === context.options.keys) return;
-    said = `only ${operations} of ${context.options.keys} keys could be written before the reads: ${errorText}`;
+    problem = `only ${operations} of ${context.options.keys} keys could be written before the reads: ${errorText}`;
   }
-  throw new Error(said);
+  throw new Error(problem);
 }
 
 export async function driveGrpcJs(
@@ -283,7 +285,7 @@ export async function runGenerator<Result = LoadResult>(
 
 function drivenFrom(result: LoadResult, notes: readonly string[], offeredPerSecond: number): Driven {
   const { operations, seconds, perSecond, p50Ms, p99Ms, clientCpuSeconds, serverCpuSeconds, errors } = result;
-  refuseErrors(errors, operations + errors, result.errorText);
+  checkErrorRate(errors, operations + errors, result.errorText);
   const figures = {
     operations,
     seconds,
@@ -299,7 +301,7 @@ function drivenFrom(result: LoadResult, notes: readonly string[], offeredPerSeco
   return { sample: { ...figures, ...offered, notes: all }, reads: result.readsAnswered };
 }
 
-function refuseErrors(errors: number, of: number, text: string): void {
+function checkErrorRate(errors: number, of: number, text: string): void {
   if (of === 0) throw new Error('no operation got a reply');
   if (errors > of * ERROR_SHARE_MAX) throw new Error(`${errors} of ${of} operations failed: ${text}`);
 }

@@ -86,7 +86,7 @@ function probeFsyncMs(file: string): number[] {
   return tookMs;
 }
 
-function firstLine(program: string, words: readonly string[]): string {
-  const result = spawnSync(program, words, { encoding: 'utf8', timeout: 5000 });
+function firstLine(program: string, args: readonly string[]): string {
+  const result = spawnSync(program, args, { encoding: 'utf8', timeout: 5000 });
   return result.status === 0 ? (result.stdout.split('\n')[0] ?? '').slice(0, 60) : `no ${program}`;
 }

@@ -38,23 +38,23 @@ export function readCountersOf(pages: readonly string[]): ReadCounters {
   return { confirmed: sum(READS_CONFIRMED), rounds: sum(ROUNDS), inLog: sum(IN_LOG), witnessed };
 }
 
-/** Returns null if the reads were covered, or else why the row is invalid. `openMax` is Infinity if unknown. */
-export function whyReadsDontCount(
+/** Returns null if the reads were covered, or else why the row is invalid. `inFlightMax` is Infinity if unknown. */
+export function findReadProblem(
   before: ReadCounters,
   after: ReadCounters,
   reads: number,
-  openMax: number,
+  inFlightMax: number,
 ): string | null {
   const confirmed = after.confirmed - before.confirmed;
   const rounds = after.rounds - before.rounds;
   const needRound = Math.max(0, reads - (after.inLog - before.inLog) - (after.witnessed - before.witnessed));
-  const roundsMin = needRound === 0 ? 0 : Math.max(1, Math.ceil(needRound / openMax));
+  const roundsMin = needRound === 0 ? 0 : Math.max(1, Math.ceil(needRound / inFlightMax));
   if (confirmed < needRound) {
     return `not linearizable: ${confirmed} of ${needRound} reads were confirmed by a ReadIndex round`;
   }
   if (rounds < roundsMin) {
     return (
-      `not linearizable: ${rounds} ReadIndex rounds for ${needRound} reads, of which at most ${openMax} were in flight ` +
+      `not linearizable: ${rounds} ReadIndex rounds for ${needRound} reads, of which at most ${inFlightMax} were in flight ` +
       `at once; at least ${roundsMin} are needed`
     );
   }

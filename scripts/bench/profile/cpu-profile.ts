@@ -34,7 +34,7 @@ export interface ProfileSummary {
 }
 
 /** Combines the profiles of several processes. Only samples from `fromUs` to `toUs` count. */
-export function summariseProfiles(
+export function summarizeProfiles(
   profiles: readonly CpuProfile[],
   fromUs = -Infinity,
   toUs = Infinity,

@@ -15,7 +15,7 @@ import type { Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
 import { startCluster, type RunningQuorate } from '../systems/quorate.js';
 import { measureCluster, measureClusterRow, type Round } from '../turns.js';
-import { describeProfile, summariseProfiles, type CpuProfile } from './cpu-profile.js';
+import { describeProfile, summarizeProfiles, type CpuProfile } from './cpu-profile.js';
 import { describeCosts, sharesOfStages } from './stages.js';
 
 export const DEFAULT_PROFILE_ROWS = ['writes', 'reads'].flatMap((load) =>
@@ -37,24 +37,24 @@ interface Reading {
 export async function runProfile(
   context: BenchContext,
   rows: readonly Row[],
-  say: (line: string) => void,
+  print: (line: string) => void,
 ): Promise<boolean> {
   const profilesFolder = path.join(context.scratch, 'profiles');
   const folder = path.join(context.scratch, 'profiled');
   mkdirSync(profilesFolder, { recursive: true });
   mkdirSync(folder, { recursive: true });
-  const nodeWords = ['--cpu-prof', '--cpu-prof-dir', profilesFolder, '--cpu-prof-interval', `${SAMPLING_US}`];
-  const cluster = await startCluster({ ...context, nodeWords }, folder);
-  const round: Round = { context, number: 0, results: new Results(), say, hasTime: () => true };
+  const nodeArgs = ['--cpu-prof', '--cpu-prof-dir', profilesFolder, '--cpu-prof-interval', `${SAMPLING_US}`];
+  const cluster = await startCluster({ ...context, nodeArgs }, folder);
+  const round: Round = { context, number: 0, results: new Results(), print, hasTime: () => true };
   const windows: { name: string; from: Reading; to: Reading }[] = [];
   try {
-    say('warming up: running every row once without measuring it');
-    await measureCluster({ ...round, say: () => undefined }, rows, cluster);
+    print('warming up: running every row once without measuring it');
+    await measureCluster({ ...round, print: () => undefined }, rows, cluster);
     for (const row of rows) {
       const from = await readingOf(cluster);
       const { perSecond } = await measureClusterRow(round, row, cluster);
       windows.push({ name: row.id, from, to: await readingOf(cluster) });
-      say(`${row.id}: ${Math.round(perSecond).toLocaleString('en')}/s`);
+      print(`${row.id}: ${Math.round(perSecond).toLocaleString('en')}/s`);
     }
   } finally {
     await cluster.stop(); // a node writes its profile on graceful shutdown
@@ -63,7 +63,7 @@ export async function runProfile(
     .filter((name) => name.endsWith('.cpuprofile'))
     .map((name) => JSON.parse(readFileSync(path.join(profilesFolder, name), 'utf8')) as CpuProfile);
   if (profiles.length !== cluster.pids.length) {
-    say(`only ${profiles.length} of ${cluster.pids.length} nodes wrote a profile`);
+    print(`only ${profiles.length} of ${cluster.pids.length} nodes wrote a profile`);
     return false;
   }
   const costs = windows.map(({ name, from, to }) => {
@@ -76,10 +76,10 @@ export async function runProfile(
       shares: sharesOfStages(profiles, from.atUs, to.atUs),
     };
   });
-  say(`\nCPU time summed over all ${profiles.length} nodes\n\n${describeCosts(costs)}`);
+  print(`\nCPU time summed over all ${profiles.length} nodes\n\n${describeCosts(costs)}`);
   const [only] = windows;
   if (only !== undefined && windows.length === 1)
-    say(`\n${describeProfile(summariseProfiles(profiles, only.from.atUs, only.to.atUs), COSTS_SHOWN)}`);
+    print(`\n${describeProfile(summarizeProfiles(profiles, only.from.atUs, only.to.atUs), COSTS_SHOWN)}`);
   return true;
 }
 

@@ -16,7 +16,7 @@ import { median } from './statistics.js';
 import type { Figures } from './targets.js';
 
 const PAGE = 'docs/reference/benchmarks.md';
-const KEPT_FILE = 'docs/benchmarks/newest.json';
+const RESULTS_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const END = '<!-- end -->\n';
 
@@ -43,16 +43,16 @@ const LOADS: Readonly<Record<string, string>> = {
   'failover.leader-killed': 'time until all shards accept writes after a node is killed',
 };
 
-export interface KeptResults {
+export interface SavedResults {
   /** The date, machine and software versions of the measurement. */
   readonly conditions: string;
-  readonly rows: Readonly<Record<string, KeptRow>>;
+  readonly rows: Readonly<Record<string, SavedRow>>;
 }
 
 /** Saved results, keyed by the suite's name and arguments. */
-type KeptFigures = Record<string, { readonly conditions: string; readonly figures: Figures }>;
+type SavedFigures = Record<string, { readonly conditions: string; readonly figures: Figures }>;
 
-interface KeptRow {
+interface SavedRow {
   /** The formatted result, with a unit unless it is operations per second. */
   readonly figure: string;
   /** The median of the per-round ratios to the comparison row. */
@@ -66,8 +66,8 @@ export function docsRows(): Row[] {
   return ROWS.filter((row) => row.id in LOADS || peers.has(row.id));
 }
 
-export function keepResults(root: string, conditions: Conditions, results: Results): void {
-  const rows: Record<string, KeptRow> = {};
+export function saveResults(root: string, conditions: Conditions, results: Results): void {
+  const rows: Record<string, SavedRow> = {};
   for (const row of docsRows()) {
     const samples = results.of(row.id);
     if (samples.length === 0) continue;
@@ -75,19 +75,19 @@ export function keepResults(root: string, conditions: Conditions, results: Resul
     const figure = figureOf(samples) ?? whole(median(samples.map((sample) => sample.perSecond)));
     rows[row.id] = ratio === null ? { figure } : { figure, ratio: Number(ratio.toFixed(2)) };
   }
-  const kept: KeptResults = {
+  const saved: SavedResults = {
     conditions: `${summaryOf(conditions)}, etcd ${versionIn(conditions.etcd)}`,
     rows,
   };
-  save(root, KEPT_FILE, kept);
+  save(root, RESULTS_FILE, saved);
 }
 
 /** Replaces the saved results of one command, and leaves the other commands' results unchanged. */
-export function keepFigures(root: string, command: string, conditions: Conditions, figures: Figures): void {
+export function saveFigures(root: string, command: string, conditions: Conditions, figures: Figures): void {
   const rounded = Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))] as const);
-  const kept = load<KeptFigures>(root, FIGURES_FILE);
-  kept[command] = { conditions: summaryOf(conditions), figures: Object.fromEntries(rounded) };
-  save(root, FIGURES_FILE, kept);
+  const saved = load<SavedFigures>(root, FIGURES_FILE);
+  saved[command] = { conditions: summaryOf(conditions), figures: Object.fromEntries(rounded) };
+  save(root, FIGURES_FILE, saved);
 }
 
 function summaryOf({ date, commit, cpu, cores, memoryBytes, node, redis }: Conditions): string {
@@ -99,19 +99,19 @@ function load<T>(root: string, file: string): T {
   return JSON.parse(readFileSync(path.join(root, file), 'utf8')) as T;
 }
 
-function save(root: string, file: string, kept: KeptResults | KeptFigures): void {
-  writeFileSync(path.join(root, file), `${JSON.stringify(kept, null, 2)}\n`);
+function save(root: string, file: string, saved: SavedResults | SavedFigures): void {
+  writeFileSync(path.join(root, file), `${JSON.stringify(saved, null, 2)}\n`);
   writeFileSync(path.join(root, PAGE), benchmarksPage(root));
 }
 
 /** Returns the current page with regenerated tables. */
 export function benchmarksPage(root: string): string {
-  const kept = load<KeptFigures>(root, FIGURES_FILE);
+  const saved = load<SavedFigures>(root, FIGURES_FILE);
   const figures: Figures = Object.fromEntries(
-    Object.values(kept).flatMap((part) => Object.entries(part.figures)),
+    Object.values(saved).flatMap((part) => Object.entries(part.figures)),
   );
   const sources = (suite: string): string =>
-    Object.entries(kept)
+    Object.entries(saved)
       .filter(([command]) => command.startsWith(suite))
       .map(([command, { conditions }]) => `- \`npm run bench -- ${command}\`: ${conditions}.\n`)
       .join('') || 'Not measured yet.\n';
@@ -119,20 +119,21 @@ export function benchmarksPage(root: string): string {
     'npm run bench -- targets --docs': `${floorTables(figures)}\n${sources('targets')}`,
     'npm run bench -- fill --docs': `${fillTable(figures)}\n${sources('fill')}`,
     'npm run docs': targetTable(figures),
-    'npm run bench -- --docs': docsTable(load<KeptResults>(root, KEPT_FILE)),
+    'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),
   };
   let page = readFileSync(path.join(root, PAGE), 'utf8');
   for (const [command, text] of Object.entries(blocks)) {
     const marker = `<!-- begin: written by ${command} -->\n`;
     const begin = page.indexOf(marker);
     const end = page.indexOf(END, begin);
-    if (begin < 0 || end < 0) throw new Error(`${PAGE} has no begin and end markers for the table of ${command}`);
+    if (begin < 0 || end < 0)
+      throw new Error(`${PAGE} has no begin and end markers for the table of ${command}`);
     page = `${page.slice(0, begin)}${marker}\n${text}\n${page.slice(end)}`;
   }
   return page;
 }
 
-export function docsTable({ conditions, rows }: KeptResults): string {
+export function docsTable({ conditions, rows }: SavedResults): string {
   const lines = ROWS.filter((row) => row.id in LOADS).map((row) => {
     const peer = peerOf(row) ?? '';
     const ratio = rows[row.id]?.ratio;

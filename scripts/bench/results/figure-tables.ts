@@ -4,7 +4,7 @@
  */
 import { table } from '../../docs/table.js';
 import { decimals, verdictCells } from './report.js';
-import { FLOOR_LOADS, judgeAll, type Figures } from './targets.js';
+import { FLOOR_LOADS, checkTargets, type Figures } from './targets.js';
 
 function cell(figures: Figures, name: string): string {
   const value = figures[name];
@@ -41,7 +41,13 @@ export function floorTables(figures: Figures): string {
     ]),
   );
   const replication = table(
-    ['Cost of replication', '1 node: writes per second', 'Throughput ratio, 3 nodes to 1', '1 node: CPU µs per write', '3 nodes: CPU µs per write'],
+    [
+      'Cost of replication',
+      '1 node: writes per second',
+      'Throughput ratio, 3 nodes to 1',
+      '1 node: CPU µs per write',
+      '3 nodes: CPU µs per write',
+    ],
     loads
       .filter(([load]) => load.startsWith('writes'))
       .map(([load, what]) => [
@@ -70,6 +76,6 @@ export function fillTable(figures: Figures): string {
 }
 
 export function targetTable(figures: Figures): string {
-  const [head = [], ...lines] = verdictCells(judgeAll(figures));
+  const [head = [], ...lines] = verdictCells(checkTargets(figures));
   return table(head, lines);
 }

@@ -60,12 +60,10 @@ export const SYSTEMS: Readonly<Record<string, string>> = {
   grpc: 'Quorate, 3 nodes, unary gRPC calls from the same Go generator as `etcd`, clients spread over the nodes',
   grpcjs: 'Quorate, 3 nodes, like `grpc`, but from Node.js with grpc-js, which uses more CPU than the nodes',
   sdk: 'Quorate, 3 nodes, the SDK: gRPC streams with the shard map',
-  ioredis:
-    'the `redis` server with the `sdk` workload, over one ioredis connection with auto-pipelining',
+  ioredis: 'the `redis` server with the `sdk` workload, over one ioredis connection with auto-pipelining',
   single: 'Quorate, one node, one replica, fsync',
   idle: 'Quorate, 1,000 idle shards on one node, then on three; also the time to elect new leaders after a kill -9',
-  transfer:
-    'Quorate, 3 nodes, 64 clients: the longest write pause during leadership transfers',
+  transfer: 'Quorate, 3 nodes, 64 clients: the longest write pause during leadership transfers',
   failover: 'Quorate, 3 nodes, kill -9 of each in turn under load',
 };
 

@@ -28,7 +28,7 @@ export interface Sample {
 
 export class Results {
   private readonly samples = new Map<string, Map<number, Sample>>();
-  private readonly refusals = new Map<string, string[]>();
+  private readonly rejections = new Map<string, string[]>();
 
   add(rowId: string, round: number, sample: Sample): void {
     let rounds = this.samples.get(rowId);
@@ -37,10 +37,10 @@ export class Results {
   }
 
   /** Records why the row has no valid result. */
-  refuse(rowId: string, why: string): void {
-    const reasons = this.refusals.get(rowId) ?? [];
+  reject(rowId: string, why: string): void {
+    const reasons = this.rejections.get(rowId) ?? [];
     if (!reasons.includes(why)) reasons.push(why);
-    this.refusals.set(rowId, reasons);
+    this.rejections.set(rowId, reasons);
   }
 
   of(rowId: string): readonly Sample[] {
@@ -48,7 +48,7 @@ export class Results {
   }
 
   whyNot(rowId: string): readonly string[] {
-    return this.refusals.get(rowId) ?? [];
+    return this.rejections.get(rowId) ?? [];
   }
 
   /** A row's samples, keyed by round number (from 0). */

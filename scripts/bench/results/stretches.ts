@@ -44,16 +44,16 @@ export class Stretches {
   }
 
   /** Measures the baseline for the following intervals. */
-  async measureQuiet(what: string, act: () => Promise<unknown>): Promise<void> {
+  async measureQuiet(what: string, action: () => Promise<unknown>): Promise<void> {
     this.quiet = null;
-    await this.measure(what, act);
+    await this.measure(what, action);
   }
 
-  async measure(what: string, act: () => Promise<unknown>): Promise<void> {
+  async measure(what: string, action: () => Promise<unknown>): Promise<void> {
     const { load } = this;
     load.clear();
     const beganMs = performance.now();
-    await act();
+    await action();
     const seconds = (performance.now() - beganMs) / 1000;
     const { latencies, operations, errors, pauseMs } = load;
     const p99Ms = latencies.quantileMs(0.99);
@@ -82,7 +82,9 @@ export class Stretches {
     const { violations } = this.load;
     for (const violation of violations.slice(0, 10)) console.log(`VIOLATION ${violation}`);
     const isGood = violations.length === 0;
-    console.log(isGood ? 'no lost writes, duplicate writes or stale reads' : `${violations.length} violations`);
+    console.log(
+      isGood ? 'no lost writes, duplicate writes or stale reads' : `${violations.length} violations`,
+    );
     return isGood;
   }
 }
@@ -106,12 +108,12 @@ function describe(row: Stretch): string {
 
 /** Summarizes several runs of the same intervals, with one line per interval. Each run used its own cluster. */
 export function summarize(runs: readonly (readonly Stretch[])[]): string[] {
-  const beside = (i: number, ratio: (row: Stretch) => number): string => {
+  const describeRatio = (i: number, ratio: (row: Stretch) => number): string => {
     const { median, low, high } = spreadOf(runs.map((rows) => (rows[i] ? ratio(rows[i]) : Number.NaN)));
     return `${median.toFixed(2)} x quiet (${low.toFixed(2)} to ${high.toFixed(2)})`;
   };
   return (runs[0] ?? []).map(
     ({ what }, i) =>
-      `${what}: p99 ${beside(i, (row) => row.besideQuiet)}, of writes ${beside(i, (row) => row.writesBesideQuiet)}; medians of ${runs.length} runs`,
+      `${what}: p99 ${describeRatio(i, (row) => row.besideQuiet)}, of writes ${describeRatio(i, (row) => row.writesBesideQuiet)}; medians of ${runs.length} runs`,
   );
 }

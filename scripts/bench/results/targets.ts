@@ -107,7 +107,7 @@ export function figuresOf(results: Results): Figures {
   return figures;
 }
 
-export function judgeAll(figures: Figures): Verdict[] {
+export function checkTargets(figures: Figures): Verdict[] {
   return TARGETS.map((target) => {
     const measured = figures[target.figure];
     if (measured === undefined) return { ...target, measured, state: 'not measured' };
@@ -118,6 +118,6 @@ export function judgeAll(figures: Figures): Verdict[] {
   });
 }
 
-export function judgeMeasured(figures: Figures): Verdict[] {
-  return judgeAll(figures).filter(({ state }) => state !== 'not measured');
+export function checkMeasuredTargets(figures: Figures): Verdict[] {
+  return checkTargets(figures).filter(({ state }) => state !== 'not measured');
 }

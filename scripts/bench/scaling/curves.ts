@@ -1,5 +1,5 @@
 /** Measures the cost of a SET and a GET as one parameter grows: the key count, the shard count, or the value size. */
-import { inFolder, loopbackAddresses, say, type BenchContext } from '../bench-context.js';
+import { inFolder, loopbackAddresses, print, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
@@ -21,7 +21,7 @@ const USUAL = { keys: 20_000, valueBytes: 32, clients: 24, pipeline: 32 };
 type Work = typeof USUAL;
 /** These limits reduce the number of keys and of commands in flight when values are large. */
 const DATA_BYTES_MAX = 64 * KIB * KIB;
-const OPEN_BYTES_MAX = 6 * KIB * KIB;
+const IN_FLIGHT_BYTES_MAX = 6 * KIB * KIB;
 /** A new node compiles its code during its first commands. On a quiet machine, one run reaches this command count. */
 const WARM_UP = { commands: 150_000, seconds: 2.5, runsMax: 3 };
 const FILL_BYTES = 64 * KIB;
@@ -73,8 +73,8 @@ function measureValues(context: BenchContext, sizes: readonly number[]): Promise
       const points: Point[] = [];
       for (const valueBytes of sizes) {
         const keys = Math.min(USUAL.keys, DATA_BYTES_MAX / valueBytes);
-        const clients = Math.min(USUAL.clients, OPEN_BYTES_MAX / valueBytes);
-        const pipeline = Math.min(USUAL.pipeline, OPEN_BYTES_MAX / valueBytes / clients);
+        const clients = Math.min(USUAL.clients, IN_FLIGHT_BYTES_MAX / valueBytes);
+        const pipeline = Math.min(USUAL.pipeline, IN_FLIGHT_BYTES_MAX / valueBytes / clients);
         await fill(cluster, 0, keys, valueBytes);
         points.push(
           await measurePoint(context, cluster, 'values', valueBytes, { keys, valueBytes, clients, pipeline }),
@@ -123,7 +123,7 @@ async function measurePoint(
   const costOf = (sample: Sample): number =>
     Number(perOperationUs(sample.serverCpuSeconds, sample).toFixed(2));
   const describe = (sample: Sample): string => `${costText(costOf(sample))} us, ${whole(sample.perSecond)}/s`;
-  say(`${axis} ${sizeText(axis, size)}: SET ${describe(sets)}; GET ${describe(gets)}`);
+  print(`${axis} ${sizeText(axis, size)}: SET ${describe(sets)}; GET ${describe(gets)}`);
   return {
     size,
     setUs: costOf(sets),
@@ -188,6 +188,6 @@ async function fill(
       socket.on('close', () => reject(new Error(`${address} closed the connection`)));
       send();
     });
-  if (to - from > 1e6) say(`writing ${whole(to - from)} keys`);
+  if (to - from > 1e6) print(`writing ${whole(to - from)} keys`);
   await Promise.all(Array.from({ length: FILL_CONNECTIONS }, runConnection));
 }

@@ -31,8 +31,8 @@ const TITLES: Readonly<Record<Axis, string>> = {
 };
 /** A colorblind-safe palette. Labels for writes go above their points. */
 const SERIES = [
-  { name: 'SET', cost: 'setUs', colour: '#d55e00', labelDy: -9 },
-  { name: 'GET', cost: 'getUs', colour: '#0072b2', labelDy: 17 },
+  { name: 'SET', cost: 'setUs', color: '#d55e00', labelDy: -9 },
+  { name: 'GET', cost: 'getUs', color: '#0072b2', labelDy: 17 },
 ] as const;
 
 const LEFT = 64;
@@ -73,8 +73,8 @@ export function drawScaling(scaling: Scaling): string {
     `<title>${title}</title>`,
     `<rect width="${width}" height="${height}" fill="#fff"/>`,
     text(LEFT, 32, title, 'text-anchor="start" font-size="16"'),
-    ...SERIES.map(({ name, colour }, i) =>
-      text(width - 110 + 60 * i, 32, `● ${name}`, `fill="${colour}" font-size="14"`),
+    ...SERIES.map(({ name, color }, i) =>
+      text(width - 110 + 60 * i, 32, `● ${name}`, `fill="${color}" font-size="14"`),
     ),
     ...decades.map((us) =>
       text(LEFT - 8, yOf(us) + 4, us.toLocaleString('en'), 'text-anchor="end" fill="#555"'),
@@ -107,21 +107,21 @@ function drawCurves(
   return [
     text(left + CHART_WIDTH / 2, bottom + 40, TITLES[axis], 'font-size="14"'),
     ...points.map(({ size }) => text(xOf(size), bottom + 18, sizeText(axis, size), 'fill="#555"')),
-    ...SERIES.flatMap(({ cost, colour, labelDy }) => {
+    ...SERIES.flatMap(({ cost, color, labelDy }) => {
       const places = points.map((point) => ({ x: xOf(point.size), y: yOf(point[cost]), us: point[cost] }));
       const line = places.map(({ x, y }) => `${x.toFixed(1)},${y.toFixed(1)}`).join(' ');
       return [
-        `<polyline points="${line}" fill="none" stroke="${colour}" stroke-width="2"/>`,
+        `<polyline points="${line}" fill="none" stroke="${color}" stroke-width="2"/>`,
         ...places.flatMap(({ x, y, us }) => [
-          `<circle cx="${x.toFixed(1)}" cy="${y.toFixed(1)}" r="3.5" fill="${colour}"/>`,
-          text(x, y + labelDy, costText(us), `fill="${colour}"`),
+          `<circle cx="${x.toFixed(1)}" cy="${y.toFixed(1)}" r="3.5" fill="${color}"/>`,
+          text(x, y + labelDy, costText(us), `fill="${color}"`),
         ]),
       ];
     }),
   ];
 }
 
-function text(x: number, y: number, words: string, attributes: string): string {
-  const escaped = words.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+function text(x: number, y: number, label: string, attributes: string): string {
+  const escaped = label.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
   return `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" ${attributes}>${escaped}</text>`;
 }

@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 
 import { Redis } from 'ioredis';
 
-import { loopbackAddresses, numberOption, say, type BenchContext } from '../bench-context.js';
+import { loopbackAddresses, numberOption, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import { keyName } from '../load/random.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
@@ -57,11 +57,11 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     await withRedis(source, (redis) => fill(context, redis));
     return backUp(source);
   });
-  say(`backup of ${keys} keys: ${backup.text}`);
+  print(`backup of ${keys} keys: ${backup.text}`);
   return withCluster(context, async (copy) => {
     const { text } = await quorate(context, copy, 'restore', 'backups');
     const restored = await withRedis(copy, (redis) => redis.dbsize());
-    say(`restore of ${restored} keys: ${text}`);
+    print(`restore of ${restored} keys: ${text}`);
     if (rounds > 0) await measureLatency(context, copy, backup.seconds, backUp);
     return restored === keys ? 0 : 1;
   });
@@ -76,12 +76,12 @@ interface Cost {
 async function quorate(
   { children, program, scratch }: BenchContext,
   { grpcPorts, pids }: RunningQuorate,
-  ...words: string[]
+  ...args: string[]
 ): Promise<Cost> {
   const cpuBefore = cpuSecondsOf(pids);
   const beganMs = performance.now();
-  const command = [process.execPath, program, ...words, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
-  const { cpuSeconds } = await children.run(`quorate ${words[0]}`, command, STEP_MS_MAX, scratch);
+  const command = [process.execPath, program, ...args, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
+  const { cpuSeconds } = await children.run(`quorate ${args[0]}`, command, STEP_MS_MAX, scratch);
   const seconds = (performance.now() - beganMs) / 1000;
   const cpu = `${cpuSeconds.toFixed(1)} s in the command, ${(cpuSecondsOf(pids) - cpuBefore).toFixed(1)} s in the nodes`;
   return { seconds, text: `${seconds.toFixed(1)} s (CPU: ${cpu})` };
@@ -122,7 +122,8 @@ async function load(
     ...{ keys: context.options.keys, valueBytes: context.options.valueBytes },
   };
   const result = await runGenerator(context, 'resp-load.ts', config, STEP_MS_MAX);
-  if (result.errors > 0) say(`  ${result.errors} writes failed, and are not in the p99: ${result.errorText}`);
+  if (result.errors > 0)
+    print(`  ${result.errors} writes failed, and are not in the p99: ${result.errorText}`);
   return result;
 }
 
@@ -143,12 +144,12 @@ async function measureLatency(
     ]);
     quiet.push(without.p99Ms);
     during.push(withBackup.p99Ms);
-    say(
+    print(
       `  round ${round}: p99 ${without.p99Ms.toFixed(1)} ms, and ${withBackup.p99Ms.toFixed(1)} ms during a backup of ${backup.seconds.toFixed(1)} s`,
     );
   }
   const ratio = median(during) / median(quiet);
-  say(
+  print(
     `p99 at ${perSecond} writes/s: ${median(quiet).toFixed(1)} ms, and ${median(during).toFixed(1)} ms during a backup: ` +
       `${ratio.toFixed(2)} x`,
   );

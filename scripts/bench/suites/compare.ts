@@ -6,17 +6,17 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { say, UsageError, type BenchContext } from '../bench-context.js';
+import { print, UsageError, type BenchContext } from '../bench-context.js';
 import { hasTool, REDIS_PROGRAM } from '../processes/children.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
 import { parseOptions, type Options } from '../options.js';
-import { docsRows, keepResults } from '../results/docs-table.js';
+import { docsRows, saveResults } from '../results/docs-table.js';
 import { rowTable, systemsText, verdictTable } from '../results/report.js';
 import { rotate, ROWS, selectRows, TURNS, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
 import { buildEtcdLoad } from '../systems/etcd.js';
 import { hasMovedListeners } from '../systems/quorate.js';
-import { figuresOf, judgeAll, judgeMeasured } from '../results/targets.js';
+import { figuresOf, checkTargets, checkMeasuredTargets } from '../results/targets.js';
 import { runTurn } from '../turns.js';
 
 export { HELP } from '../options.js';
@@ -34,7 +34,7 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
     for (let round = 0; round < options.rounds; round++) await runRound(context, rows, round, results);
     if (children.isClosed) return 1; // interrupted
     report(options, conditions, rows, results);
-    if (options.docs) keepResults(root, conditions, results);
+    if (options.docs) saveResults(root, conditions, results);
     return rows.some((row) => results.of(row.id).length > 0) ? 0 : 1;
   });
 }
@@ -56,15 +56,15 @@ export async function withRows(
   const selection = selectRows(offered ?? rowsOf(options), options.only);
   if (!selection.ok) throw new UsageError(selection.problem);
   if (options.list) {
-    say(selection.rows.map((row) => row.id).join('\n'));
-    say(`\n${systemsText(selection.rows)}`);
+    print(selection.rows.map((row) => row.id).join('\n'));
+    print(`\n${systemsText(selection.rows)}`);
     return 0;
   }
   const program = path.resolve(options.program || defaults.program);
   if (!existsSync(program)) throw new UsageError(`${program} does not exist`);
-  const { rows, etcdload } = await withoutWhatIsMissing(selection.rows, defaults);
+  const { rows, etcdload } = await skipUnavailableRows(selection.rows, defaults);
   const conditions = readConditions(defaults.scratch, defaults.root);
-  say(`${describeConditions(conditions)}\n`);
+  print(`${describeConditions(conditions)}\n`);
   return measure(
     { ...defaults, options, program, etcdload, hasMoved: hasMovedListeners(program) },
     rows,
@@ -85,20 +85,19 @@ async function runRound(
   results: Results,
 ): Promise<void> {
   const { rounds, quick } = context.options;
-  say(
-    `round ${round + 1} of ${rounds}, ${Math.round((performance.now() - startedMs) / 1000)} s elapsed`,
-  );
+  print(`round ${round + 1} of ${rounds}, ${Math.round((performance.now() - startedMs) / 1000)} s elapsed`);
   const hasTime = (): boolean =>
     !context.children.isClosed && (!quick || performance.now() - startedMs < QUICK_MS_MAX);
   for (const turn of rotate(TURNS, round)) {
     const ofTurn = rows.filter((row) => row.turn === turn && (round === 0 || !row.once));
     if (ofTurn.length === 0) continue;
     if (!hasTime()) {
-      for (const row of ofTurn) results.refuse(row.id, `round ${round + 1} skipped: the time limit was reached`);
+      for (const row of ofTurn)
+        results.reject(row.id, `round ${round + 1} skipped: the time limit was reached`);
       continue;
     }
     await runTurn(
-      { context, number: round, results, say: (line) => say(`  ${line}`), hasTime },
+      { context, number: round, results, print: (line) => print(`  ${line}`), hasTime },
       turn,
       ofTurn,
     );
@@ -106,32 +105,31 @@ async function runRound(
 }
 
 /** Reports and skips the rows that need a tool that isn't installed. */
-async function withoutWhatIsMissing(
+async function skipUnavailableRows(
   asked: readonly Row[],
   { root, children }: BenchContext,
 ): Promise<{ readonly rows: readonly Row[]; readonly etcdload: string | null }> {
   let rows = asked;
-  const leaveOut = (why: string, isOut: (row: Row) => boolean): void => {
+  const skip = (why: string, isOut: (row: Row) => boolean): void => {
     if (!rows.some(isOut)) return;
-    say(`skipping ${[...new Set(rows.filter(isOut).map((row) => row.system))].join(', ')}: ${why}`);
+    print(`skipping ${[...new Set(rows.filter(isOut).map((row) => row.system))].join(', ')}: ${why}`);
     rows = rows.filter((row) => !isOut(row));
   };
   let etcdload: string | null = null;
-  if (!hasTool('etcd'))
-    leaveOut('etcd is not installed (Debian: etcd-server)', (row) => row.system === 'etcd');
+  if (!hasTool('etcd')) skip('etcd is not installed (Debian: etcd-server)', (row) => row.system === 'etcd');
   const needsGo = (row: Row): boolean => row.system === 'etcd' || row.system === 'grpc';
   if (rows.some(needsGo)) {
     const built = await buildEtcdLoad(root, children);
     if ('file' in built) etcdload = built.file;
-    else leaveOut(built.problem, needsGo);
+    else skip(built.problem, needsGo);
   }
   if (!hasTool(REDIS_PROGRAM))
-    leaveOut('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');
+    skip('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');
   if (!hasTool('memcached'))
-    leaveOut('memcached is not installed (Debian: memcached)', (row) => row.turn === 'memcached');
+    skip('memcached is not installed (Debian: memcached)', (row) => row.turn === 'memcached');
   if (!hasTool('redis-benchmark')) {
     const driven = ['redis', 'single', 'floor', 'map', 'node', 'leader'];
-    leaveOut('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));
+    skip('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));
   }
   return { rows, etcdload };
 }
@@ -143,7 +141,7 @@ export function report(
   rows: readonly Row[],
   results: Results,
 ): void {
-  say(reportOf(options, rows, results));
+  print(reportOf(options, rows, results));
   if (options.jsonFile !== '') writeJson(options, conditions, rows, results);
 }
 
@@ -158,7 +156,7 @@ function reportOf(options: Options, rows: readonly Row[], results: Results): str
     '',
     rowTable(rows, results),
     '',
-    verdictTable(judgeMeasured(figuresOf(results))),
+    verdictTable(checkMeasuredTargets(figuresOf(results))),
     `${rough}\nEach ratio is the median of the per-round ratios. Total time: ${Math.round((performance.now() - startedMs) / 1000)} s.`,
   ].join('\n');
 }
@@ -174,6 +172,6 @@ function writeJson(
     samples: [...results.rounds(row.id)].map(([round, sample]) => ({ round, ...sample })),
     refused: results.whyNot(row.id),
   }));
-  const whole = { conditions, options, rows: measured, verdicts: judgeAll(figuresOf(results)) };
+  const whole = { conditions, options, rows: measured, verdicts: checkTargets(figuresOf(results)) };
   writeFileSync(options.jsonFile, `${JSON.stringify(whole, null, 2)}\n`);
 }

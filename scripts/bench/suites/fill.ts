@@ -1,13 +1,13 @@
 /** `npm run bench -- fill`: what it costs to write millions of keys, and to restart with them. */
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { countWrites, measureMemory, measureStalls, timeFill, type Fill } from '../fill/parts.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
-import { keepFigures } from '../results/docs-table.js';
+import { saveFigures } from '../results/docs-table.js';
 import { fillTable } from '../results/figure-tables.js';
 import { verdictTable } from '../results/report.js';
-import { judgeMeasured, type Figures } from '../results/targets.js';
+import { checkMeasuredTargets, type Figures } from '../results/targets.js';
 
 export const HELP = `npm run bench -- fill [options]
 
@@ -32,17 +32,17 @@ type Part = keyof typeof PARTS;
 export async function run(context: BenchContext, args: string[]): Promise<number> {
   const { parts, fill, docs } = parse(args);
   const conditions = readConditions(context.scratch, context.root);
-  say(describeConditions(conditions));
+  print(describeConditions(conditions));
   let all: Figures = {};
   let isMissed = false;
   for (const part of parts) {
-    say(`\n${part}: ${fill.keys} keys, values of ${fill.valueBytes} bytes, nodes: ${fill.nodes}`);
+    print(`\n${part}: ${fill.keys} keys, values of ${fill.valueBytes} bytes, nodes: ${fill.nodes}`);
     const figures = await inFolder(context, (folder) => PARTS[part](context, fill, folder));
-    if (docs) keepFigures(context.root, `fill --only ${part}`, conditions, figures);
-    if (part === 'counts') isMissed = judgeMeasured(figures).some(({ state }) => state === 'missed');
+    if (docs) saveFigures(context.root, `fill --only ${part}`, conditions, figures);
+    if (part === 'counts') isMissed = checkMeasuredTargets(figures).some(({ state }) => state === 'missed');
     all = { ...all, ...figures };
   }
-  say(`\n${fillTable(all)}\n${verdictTable(judgeMeasured(all))}`);
+  print(`\n${fillTable(all)}\n${verdictTable(checkMeasuredTargets(all))}`);
   return isMissed ? 1 : 0;
 }
 

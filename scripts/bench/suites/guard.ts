@@ -2,13 +2,13 @@
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
 import { withCluster } from '../systems/quorate.js';
 import { measureCluster } from '../turns.js';
 import { buildCommit } from '../guard/base-build.js';
-import { describeVerdicts, exitCodeOf, judgeRow } from '../guard/verdict.js';
+import { describeVerdicts, exitCodeOf, checkRow } from '../guard/verdict.js';
 
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
@@ -59,15 +59,15 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const base = { name: 'the base', program: baseProgram, results: new Results() };
   for (let round = 0; round < rounds; round++) {
     for (const { name, program, results } of rotate([base, ours], round)) {
-      say(`round ${round + 1} of ${rounds}, ${name}`);
+      print(`round ${round + 1} of ${rounds}, ${name}`);
       await measure({ ...defaults, options, program }, selection.rows, round, results);
     }
   }
-  const verdicts = selection.rows.map(({ id }) => judgeRow(id, ours.results, base.results, rounds, bounds));
-  say(
+  const verdicts = selection.rows.map(({ id }) => checkRow(id, ours.results, base.results, rounds, bounds));
+  print(
     `\nThis checkout relative to the base, median (lowest to highest) of ${rounds} rounds:\n${describeVerdicts(verdicts)}`,
   );
-  if (values.json) say(JSON.stringify({ bounds, verdicts }));
+  if (values.json) print(JSON.stringify({ bounds, verdicts }));
   return exitCodeOf(verdicts);
 }
 
@@ -80,7 +80,7 @@ function measure(
 ): Promise<void> {
   const round = { context, number, hasTime: () => true };
   return withCluster(context, async (cluster) => {
-    await measureCluster({ ...round, results: new Results(), say: () => undefined }, rows, cluster);
-    await measureCluster({ ...round, results, say: (line) => say(`  ${line}`) }, rows, cluster);
+    await measureCluster({ ...round, results: new Results(), print: () => undefined }, rows, cluster);
+    await measureCluster({ ...round, results, print: (line) => print(`  ${line}`) }, rows, cluster);
   });
 }

@@ -11,7 +11,7 @@ import { parseArgs, promisify } from 'node:util';
 
 import { ByteWriter } from '../../../src/base/index.js';
 import { putLength, STRING_TYPE, writeCrc64 } from '../../../src/base/rdb/index.js';
-import { numberOption, say, type BenchContext } from '../bench-context.js';
+import { numberOption, print, type BenchContext } from '../bench-context.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 
 export const HELP = `npm run bench -- import [options]
@@ -34,12 +34,12 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   const valueBytes = numberOption('bytes', values.bytes, 1, 1_000_000);
   const file = (name: string): string => path.join(context.scratch, name);
   writeFileSync(file('dump.rdb'), rdbFile(keys, valueBytes));
-  say(`${keys} keys with values of ${valueBytes} bytes`);
+  print(`${keys} keys with values of ${valueBytes} bytes`);
   await ChangingCluster.run(context, async (source) => {
-    await measure('import of an RDB file', keys, () => quorate(wordsOf(source, 'import', file('dump.rdb'))));
-    await measure('export', keys, () => quorate(wordsOf(source, 'export', file('keys.jsonl'))));
+    await measure('import of an RDB file', keys, () => quorate(argsOf(source, 'import', file('dump.rdb'))));
+    await measure('export', keys, () => quorate(argsOf(source, 'export', file('keys.jsonl'))));
     await ChangingCluster.run(context, (standby) => {
-      const follow = wordsOf(standby, 'follow', addressOf(source), '--state-file', file('state'));
+      const follow = argsOf(standby, 'follow', addressOf(source), '--state-file', file('state'));
       return measure('first copy of follow', keys, () => firstCopy(follow));
     });
   });
@@ -70,7 +70,7 @@ async function measure(name: string, keys: number, work: () => Promise<unknown>)
   const beganMs = performance.now();
   await work();
   const seconds = (performance.now() - beganMs) / 1000;
-  say(
+  print(
     `${name.padEnd(24)}${seconds.toFixed(1).padStart(7)} s${Math.round(keys / seconds)
       .toString()
       .padStart(10)} keys/s`,
@@ -78,19 +78,19 @@ async function measure(name: string, keys: number, work: () => Promise<unknown>)
 }
 
 const addressOf = ({ nodes }: ChangingCluster): string => nodes[0]?.grpc ?? '';
-const wordsOf = (cluster: ChangingCluster, ...words: string[]): string[] => [
+const argsOf = (cluster: ChangingCluster, ...args: string[]): string[] => [
   PROGRAM,
-  ...words,
+  ...args,
   '--endpoint',
   addressOf(cluster),
 ];
-const quorate = (words: string[]): Promise<unknown> => promisify(execFile)(process.execPath, words);
+const quorate = (args: string[]): Promise<unknown> => promisify(execFile)(process.execPath, args);
 
-async function firstCopy(words: string[]): Promise<void> {
-  const follower = spawn(process.execPath, words);
-  let said = '';
+async function firstCopy(args: string[]): Promise<void> {
+  const follower = spawn(process.execPath, args);
+  let output = '';
   for await (const text of follower.stderr)
-    if ((said += String(text)).includes('the copy is complete')) break;
-  if (!follower.kill() || !said.includes('the copy is complete')) throw new Error(said);
+    if ((output += String(text)).includes('the copy is complete')) break;
+  if (!follower.kill() || !output.includes('the copy is complete')) throw new Error(output);
   await once(follower, 'exit');
 }

@@ -3,9 +3,9 @@ import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { loopbackAddresses, numberOption, say, type BenchContext } from '../bench-context.js';
+import { loopbackAddresses, numberOption, print, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
-import { Dice, keyName } from '../load/random.js';
+import { Random, keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
 import { cpuSecondsOf } from '../processes/children.js';
 import { electionsOf, valuesOf } from '../../../chaos/processes/parse-metrics.js';
@@ -50,8 +50,8 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const sizes = values.mib.split(',').map((text) => numberOption('mib', text, 0.01, 63));
   const clients = numberOption('clients', values.clients, 1, 256);
   const seconds = numberOption('seconds', values.seconds, 1, 600);
-  const nodeWords = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
-  const context = { ...defaults, nodeWords, program: path.resolve(values.program) };
+  const nodeArgs = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
+  const context = { ...defaults, nodeArgs, program: path.resolve(values.program) };
   let hasPassed = true;
   for (const mib of sizes) {
     const value = randomBytes(Math.round(mib * MIB));
@@ -60,7 +60,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
       mib,
       ...(await withCluster(context, (cluster) => measure(cluster, value, clients, seconds), 16, limit)),
     };
-    say(values.json ? JSON.stringify(figures) : describe(figures));
+    print(values.json ? JSON.stringify(figures) : describe(figures));
     hasPassed &&= figures.elections === 0 && figures.errors === 0;
   }
   return hasPassed ? 0 : 1;
@@ -112,7 +112,7 @@ async function measure(
 
 /** Sends commands one at a time until `endMs`. Values of different sizes use different keys. */
 function runClient(address: string, seed: number, value: Buffer, endMs: number, tally: Tally): Promise<void> {
-  const dice = new Dice(seed);
+  const random = new Random(seed);
   const socket = openSocket(address, '');
   let sent = 0;
   let sentAtMs = 0;
@@ -120,7 +120,7 @@ function runClient(address: string, seed: number, value: Buffer, endMs: number, 
     const next = (): void => {
       sentAtMs = performance.now();
       if (sentAtMs >= endMs) return void socket.end(resolve);
-      const key = `${value.length}:${keyName(dice.below(KEYS))}`;
+      const key = `${value.length}:${keyName(random.below(KEYS))}`;
       const keyText = `$${key.length}\r\n${key}\r\n`;
       if (++sent % 4 === 0) return void socket.write(`*2\r\n$3\r\nGET\r\n${keyText}`);
       socket.cork();

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { longInAll } from '../memory/cases.js';
 import type { Case, MemoryFigures, SpeedFigures, StepFigures, StepRun } from '../memory/cases.js';
 import { measureNode, measureRedis } from '../memory/servers.js';
@@ -46,7 +46,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   let overhead: number | null = null;
   let withExpiry: number | null = null;
   let liveNode: number | null = null;
-  say(`${keys} keys; overhead in bytes per key: resident (as counted by the table)`);
+  print(`${keys} keys; overhead in bytes per key: resident (as counted by the table)`);
   if (parts.includes('memory')) {
     const one = await memoryRow(context, 'table, 1 shard', 'table', keys, 1, false);
     const sixteen = await memoryRow(context, 'table, 16 shards', 'table', keys, 16, false);
@@ -61,7 +61,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   if (parts.includes('steps')) await stepRows(context, keys);
   if (values.json) {
     const figures = { overhead_bytes_per_key: overhead, with_expiry: withExpiry, live_node: liveNode };
-    say(JSON.stringify(figures, (_, value: unknown) => (typeof value === 'number' ? round(value) : value)));
+    print(JSON.stringify(figures, (_, value: unknown) => (typeof value === 'number' ? round(value) : value)));
   }
   return 0;
 }
@@ -91,7 +91,7 @@ async function memoryRow(
   const fresh = `fresh ${figures.freshBytes.toFixed(1)}${counted(figures.countedFreshBytes)}`;
   const used = `used ${figures.usedBytes.toFixed(1)}${counted(figures.countedUsedBytes)}`;
   const busy = `before maintenance ${figures.busyBytes.toFixed(1)}`;
-  say(`  ${name.padEnd(24)} ${fresh.padEnd(22)} ${used.padEnd(22)} ${busy}`);
+  print(`  ${name.padEnd(24)} ${fresh.padEnd(22)} ${used.padEnd(22)} ${busy}`);
   return Math.max(figures.freshBytes, figures.usedBytes);
 }
 
@@ -99,20 +99,22 @@ async function serverRows(context: BenchContext, keys: number): Promise<number> 
   const node = await inFolder(context, (folder) =>
     measureNode({ ...context, hasMoved: false }, folder, keys),
   );
-  say(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
+  print(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
   if (hasTool('redis-server')) {
     const redis = await inFolder(context, (folder) => measureRedis(context, folder, keys));
-    say(`  ${'redis-server'.padEnd(24)} fresh ${redis.toFixed(1)}`);
-  } else say('  redis-server: not installed, not measured');
+    print(`  ${'redis-server'.padEnd(24)} fresh ${redis.toFixed(1)}`);
+  } else print('  redis-server: not installed, not measured');
   return node;
 }
 
 async function speedRows(context: BenchContext, keys: number): Promise<void> {
   const table = await inProcess<SpeedFigures>(context, 'table-speed', keys, 1, false);
   const map = await inProcess<SpeedFigures>(context, 'map-speed', keys, 1, false);
-  say('CPU nanoseconds per operation: table, Map<string, Buffer>, ratio (below 1 means that the table is faster)');
+  print(
+    'CPU nanoseconds per operation: table, Map<string, Buffer>, ratio (below 1 means that the table is faster)',
+  );
   const row = (name: string, ours: number, theirs: number): void =>
-    say(
+    print(
       `  ${name.padEnd(24)} ${ours.toFixed(0).padStart(6)} ${theirs.toFixed(0).padStart(6)} ${(ours / theirs).toFixed(2)}`,
     );
   row('set, fresh', table.fillNs, map.fillNs);
@@ -124,7 +126,7 @@ async function stepRows(context: BenchContext, keys: number): Promise<void> {
   const runs: StepFigures[] = [];
   for (let run = 0; run < RUNS; run++)
     runs.push(await inProcess<StepFigures>(context, 'table-steps', keys, 1, true));
-  say(
+  print(
     `longest single step in ms: best of ${RUNS} runs; worst of ${RUNS} runs; including a garbage collection`,
   );
   for (const name of Object.keys(runs[0] ?? {})) {
@@ -134,7 +136,7 @@ async function stepRows(context: BenchContext, keys: number): Promise<void> {
     const once = Math.max(0, ...rows.flatMap((row) => row.long.map(([, ms]) => ms)));
     const collected = Math.max(...rows.map((row) => row.withCollection));
     const above = long.filter((ms) => ms >= 1).length;
-    say(
+    print(
       `  ${name.padEnd(24)} ${least.padStart(9)} (${above} of ${rows[0]?.count} took 1 ms); ` +
         `${once.toFixed(2)}; ${collected.toFixed(2)}`,
     );
@@ -149,16 +151,11 @@ async function inProcess<Figures>(
   expiry: boolean,
 ): Promise<Figures> {
   const file = path.join(root, 'scripts', 'bench', 'memory', 'child.mjs');
-  const words = [kind, String(keys), String(shards), expiry ? '1' : '0'];
-  const nodeWords = ['--expose-gc', '--max-old-space-size=12288'];
+  const args = [kind, String(keys), String(shards), expiry ? '1' : '0'];
+  const nodeArgs = ['--expose-gc', '--max-old-space-size=12288'];
   // A small nursery keeps the garbage collector's own memory, which varies by megabytes, out of the result.
-  if (kind === 'table' || kind === 'map') nodeWords.push('--max-semi-space-size=1');
-  const { out } = await children.run(
-    kind,
-    [process.execPath, ...nodeWords, file, ...words],
-    CASE_MS_MAX,
-    root,
-  );
+  if (kind === 'table' || kind === 'map') nodeArgs.push('--max-semi-space-size=1');
+  const { out } = await children.run(kind, [process.execPath, ...nodeArgs, file, ...args], CASE_MS_MAX, root);
   return JSON.parse(out) as Figures;
 }
 

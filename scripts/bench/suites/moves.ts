@@ -11,7 +11,7 @@ import { parseArgs } from 'node:util';
 
 import { slotOfKey } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { ChangingCluster, type SdkClient } from '../systems/changing-cluster.js';
 import { CheckedLoad } from '../load/checked-load.js';
 import { Stretches, summarize, type Stretch } from '../results/stretches.js';
@@ -72,7 +72,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
     runs.push(rows);
     hasPassed &&= isGood;
   }
-  if (runs.length > 1) for (const line of summarize(runs)) say(line);
+  if (runs.length > 1) for (const line of summarize(runs)) print(line);
   return hasPassed ? 0 : 1;
 }
 
@@ -90,7 +90,7 @@ async function killCoordinator(
 async function killInTheMiddle(cluster: ChangingCluster): Promise<void> {
   const endMs = performance.now() + MIDDLE_MS_MAX;
   while (performance.now() < endMs) {
-    const now = await cluster.look();
+    const now = await cluster.describeCluster();
     const isMoving = now.plans.some(
       ({ state, moves }) =>
         state === 'running' && moves.some(({ phase }) => phase === 'catching_up' || phase === 'switching'),
@@ -116,7 +116,8 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
   await fill(client, options.megabytes);
   const load = new CheckedLoad(client, options.rate, COUNTERS);
   const stretches = new Stretches(load);
-  const hurt = (): Promise<void> => (options['no-kills'] ? Promise.resolve() : killInTheMiddle(cluster));
+  const injectFault = (): Promise<void> =>
+    options['no-kills'] ? Promise.resolve() : killInTheMiddle(cluster);
   const also = options['no-kills'] ? '' : ', coordinator killed';
   /** The baseline for a change is the same load on the same nodes, just before the change. */
   const quiet = async (nodes: number): Promise<void> => {
@@ -124,7 +125,7 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
     await stretches.measureQuiet(`quiet, ${nodes} nodes`, () => sleep(QUIET_MS));
     if (options['no-kills']) return;
     await stretches.measure('coordinator killed, nothing else', async () => {
-      await killCoordinator(cluster, await cluster.look());
+      await killCoordinator(cluster, await cluster.describeCluster());
       await sleep(QUIET_MS);
     });
     await sleep(STABLE_MEMBERSHIP_MS);
@@ -134,7 +135,7 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
     await stretches.measure(`two nodes join${also}`, async () => {
       await cluster.start();
       await cluster.start();
-      await hurt();
+      await injectFault();
       await cluster.settled(
         ({ nodes }) => nodes.length === 5 && nodes.every(({ replicas }) => replicas >= 9),
       );
@@ -147,27 +148,27 @@ async function measure(cluster: ChangingCluster, options: ReturnType<typeof read
   if (does('remove')) {
     await quiet(cluster.nodes.length);
     await stretches.measure(`node 2 drained and removed${also}`, async () => {
-      await cluster.wish({ action: 'remove', node: 2 });
-      await hurt();
+      await cluster.manage({ action: 'remove', node: 2 });
+      await injectFault();
       await cluster.settled(({ nodes }) => nodes[1]?.state === 'removed');
     });
   }
   if (does('migrate')) {
     await quiet(options.only === undefined ? 4 : cluster.nodes.length);
     await stretches.measure(`shard of ${options.megabytes} MB moved${also}`, async () => {
-      const { nodes, shards } = await cluster.look();
+      const { nodes, shards } = await cluster.describeCluster();
       const big = shards.find(
         ({ id, firstSlot, lastSlot }) => id > 0 && firstSlot <= BIG_SLOT && BIG_SLOT <= lastSlot,
       );
       const holders = big?.replicas.map(({ node }) => node) ?? [];
       const to = nodes.find(({ id, state }) => state === 'up' && !holders.includes(id))?.id ?? 0;
-      await cluster.wish({ action: 'migrate', group: big?.id ?? 0, from: big?.leader ?? 0, to });
-      await hurt();
+      await cluster.manage({ action: 'migrate', group: big?.id ?? 0, from: big?.leader ?? 0, to });
+      await injectFault();
       await cluster.settled(() => true);
     });
   }
   const isGood = await stretches.close();
   await client.close();
-  if (options.json) say(JSON.stringify({ rows: stretches.rows, violations: load.violations.length }));
+  if (options.json) print(JSON.stringify({ rows: stretches.rows, violations: load.violations.length }));
   return { rows: stretches.rows, isGood };
 }

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { numberOption, say, type BenchContext } from '../bench-context.js';
+import { numberOption, print, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { cpuSecondsOf } from '../processes/children.js';
 import { withCluster, type RunningQuorate } from '../systems/quorate.js';
@@ -63,7 +63,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
         const { name } = load;
         const { rate, cpu } = await compare(context, [first, second], load, pairs);
         const line = `${name}: throughput ${describe(rate)}, CPU time per command ${describe(cpu)}`;
-        say(values.json ? JSON.stringify({ name, rate, cpu }) : line);
+        print(values.json ? JSON.stringify({ name, rate, cpu }) : line);
         hasPassed &&= rate.high >= RATE_RATIO_MIN;
       }
       return hasPassed ? 0 : 1;
@@ -107,18 +107,18 @@ function startLoad(
   { command, pipeline }: Load,
 ) {
   const { keys, valueBytes } = context.options;
-  const words = `--cluster -q -p ${port} -t ${command} -c 64 -P ${pipeline} -r ${keys} -d ${valueBytes} -n 2000000000`;
+  const args = `--cluster -q -p ${port} -t ${command} -c 64 -P ${pipeline} -r ${keys} -d ${valueBytes} -n 2000000000`;
   const log = path.join(context.scratch, `load-${port}.log`);
   return context.children.start(
     'redis-benchmark',
-    ['redis-benchmark', ...words.split(' ')],
+    ['redis-benchmark', ...args.split(' ')],
     log,
     context.scratch,
   );
 }
 
 async function setObserving(cluster: RunningQuorate, state: 'on' | 'off'): Promise<void> {
-  await askAll(cluster, `CONFIG SET slowlog-log-slower-than ${SLOW_MICROS[state]}`);
+  await sendToAll(cluster, `CONFIG SET slowlog-log-slower-than ${SLOW_MICROS[state]}`);
   const response = await fetch(`http://127.0.0.1:${cluster.httpPorts[0]}/v1/admin/config/set`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
@@ -132,7 +132,7 @@ async function measureStretch(
   cluster: RunningQuorate,
 ): Promise<{ perSecond: number; cpuSecondsEach: number }> {
   const read = async () => {
-    const pages = await askAll(cluster, 'INFO stats');
+    const pages = await sendToAll(cluster, 'INFO stats');
     const counts = pages.map((page) => Number(/total_commands_processed:(\d+)/.exec(page)?.[1]));
     return {
       commands: counts.reduce((a, b) => a + b),
@@ -152,7 +152,7 @@ async function measureStretch(
 }
 
 /** Sends each node a command with a short reply, and returns the replies. */
-function askAll({ forwardPorts }: RunningQuorate, command: string): Promise<string[]> {
+function sendToAll({ forwardPorts }: RunningQuorate, command: string): Promise<string[]> {
   return Promise.all(
     forwardPorts.map(async (port) => {
       const socket = openSocket(`127.0.0.1:${port}`, '');

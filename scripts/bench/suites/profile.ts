@@ -1,5 +1,5 @@
 /** `npm run bench -- profile`: runs rows of `compare` under the CPU profiler. */
-import { say, UsageError, type BenchContext } from '../bench-context.js';
+import { print, UsageError, type BenchContext } from '../bench-context.js';
 import { DEFAULT_PROFILE_ROWS, runProfile } from '../profile/run-profile.js';
 import { withRows } from './compare.js';
 
@@ -18,6 +18,6 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
   return withRows(defaults, ['--only', DEFAULT_PROFILE_ROWS.join(), ...args], async (context, rows) => {
     if (rows.length === 0 || rows.some((row) => row.turn !== 'cluster'))
       throw new UsageError('--only: expected rows of the cluster: map, spread, node, grpc, grpcjs or sdk');
-    return (await runProfile(context, rows, say)) ? 0 : 1;
+    return (await runProfile(context, rows, print)) ? 0 : 1;
   });
 }

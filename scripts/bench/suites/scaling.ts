@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
 import { measureCurve, SIZES } from '../scaling/curves.js';
 import { AXES, drawScaling, type Axis, type Scaling } from '../scaling/picture.js';
@@ -34,7 +34,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const [figures, picture] = [path.join(folder, 'scaling.json'), path.join(folder, 'scaling.svg')];
   const scaling = existsSync(figures) ? (JSON.parse(readFileSync(figures, 'utf8')) as Scaling) : {};
   const machine = readConditions(defaults.scratch, defaults.root);
-  say(`${describeConditions(machine)}\n`);
+  print(`${describeConditions(machine)}\n`);
   const { date, commit, cores, cpu, node, loadBefore } = machine;
   const conditions = `${date.slice(0, 10)}, commit ${commit}, ${cores} cores (${cpu}), Node.js ${node}, load average before ${loadBefore.toFixed(1)}`;
   mkdirSync(folder, { recursive: true });
@@ -43,9 +43,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     writeFileSync(figures, `${JSON.stringify(scaling, null, 2)}\n`);
     writeFileSync(picture, drawScaling(scaling));
   }
-  say(
-    `\nWrote ${path.relative(process.cwd(), picture)} after ${Math.round(performance.now() / 1000)} s.`,
-  );
+  print(`\nWrote ${path.relative(process.cwd(), picture)} after ${Math.round(performance.now() / 1000)} s.`);
   return 0;
 }
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
 
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { buildCommit } from '../guard/base-build.js';
 import { LIMITER } from '../load/resp-connection.js';
 import { cpuSecondsOf } from '../processes/children.js';
@@ -96,9 +96,9 @@ async function compareCalls(
       a.map((value, i) => value / (b[i] as number)),
       2,
     );
-  for (const { name, cpuUs } of cases) say(`${name}: ${describe(cpuUs, 1)} us of CPU per call`);
-  say(`with 40 KB of text relative to without: ${ratios(long.cpuUs, short.cpuUs)} x`);
-  if (old !== null) say(`this checkout relative to the base: ${ratios(short.cpuUs, old.cpuUs)} x`);
+  for (const { name, cpuUs } of cases) print(`${name}: ${describe(cpuUs, 1)} us of CPU per call`);
+  print(`with 40 KB of text relative to without: ${ratios(long.cpuUs, short.cpuUs)} x`);
+  if (old !== null) print(`this checkout relative to the base: ${ratios(short.cpuUs, old.cpuUs)} x`);
 }
 
 async function cpuUsPerCall(cluster: RunningQuorate, text: string): Promise<number> {

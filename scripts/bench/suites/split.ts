@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { SLOT_COUNT } from '../../../src/base/index.js';
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { SteadyWrites, type WriteFigures } from '../load/steady-writes.js';
 import { ChangingCluster } from '../systems/changing-cluster.js';
 
@@ -94,7 +94,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
       ...(await ChangingCluster.run(context, play, { shards: 1, flags: ['--memory-max', '3gb'] })),
     );
   }
-  for (const problem of new Set(problems)) say(`FAILED: ${problem}`);
+  for (const problem of new Set(problems)) print(`FAILED: ${problem}`);
   return problems.length === 0 ? 0 : 1;
 }
 
@@ -102,9 +102,9 @@ function connect(cluster: ChangingCluster): Promise<RespClient> {
   return RespClient.connect(cluster.nodes[0]?.resp ?? '');
 }
 
-async function call(client: RespClient, ...words: Command): Promise<Reply> {
-  const reply = await client.call(...words);
-  if (reply instanceof ReplyError) throw new Error(`${words[0]}: ${reply.text}`);
+async function call(client: RespClient, ...args: Command): Promise<Reply> {
+  const reply = await client.call(...args);
+  if (reply instanceof ReplyError) throw new Error(`${args[0]}: ${reply.text}`);
   return reply;
 }
 
@@ -156,7 +156,7 @@ async function fillList(cluster: ChangingCluster, { elements }: Options): Promis
       await call(client, 'RPUSH', awaited, 'job');
       const reply = await Promise.race([woken, sleep(30_000, 'nothing', { ref: false })]);
       if (String(reply) === `${awaited},job`)
-        say(
+        print(
           `the blocked client got its element ${(performance.now() - pushedMs).toFixed(0)} ms after the push`,
         );
       else problems.push(`the blocked client got ${JSON.stringify(reply)}`);
@@ -186,7 +186,7 @@ async function measure(
   scenario: Scenario,
   { rate, quietMs }: Options,
 ): Promise<string[]> {
-  say(`\nSplitting ${scenario.title}, at ${rate} writes per second\n`);
+  print(`\nSplitting ${scenario.title}, at ${rate} writes per second\n`);
   const moving = new SteadyWrites(await connect(cluster), rate / 2, scenario.moving);
   const staying = new SteadyWrites(await connect(cluster), rate / 2, scenario.staying);
   const figuresOf = async (work: Promise<unknown>): Promise<[WriteFigures, WriteFigures]> => {
@@ -198,7 +198,7 @@ async function measure(
 
   const beganMs = performance.now();
   const request = { action: 'split', group: 1, at: SPLIT_SLOT, parts: 0, nodes: [], force: false } as const;
-  const splitting = cluster.wish(request).then(async ({ plan }) => {
+  const splitting = cluster.manage(request).then(async ({ plan }) => {
     const { plans } = await cluster.settled(() => true);
     return plans.find(({ id }) => id === plan?.id);
   });
@@ -206,22 +206,22 @@ async function measure(
   const seconds = (performance.now() - beganMs) / 1000;
   const plan = await splitting;
 
-  say('| writes | p50 ms | p99 ms | slowest ms | longest pause ms |\n|---|---|---|---|---|');
+  print('| writes | p50 ms | p99 ms | slowest ms | longest pause ms |\n|---|---|---|---|---|');
   for (const [i, slots] of ['moving slots', 'other slots'].entries())
     for (const [when, figures] of Object.entries({ before, during })) {
       const { p50Ms, p99Ms, slowestMs, pauseMs } = figures[i] as WriteFigures;
-      say(
+      print(
         `| ${slots}, ${when} | ${p50Ms.toFixed(1)} | ${p99Ms.toFixed(1)} | ${slowestMs.toFixed(0)} | ${pauseMs.toFixed(0)} |`,
       );
     }
   const [{ pauseMs }, ratio] = [during[0], during[0].p99Ms / before[0].p99Ms];
   const verdict = (value: number, goal: number): string =>
     `goal: at most ${goal}, ${value <= goal ? 'met' : 'MISSED'}`;
-  say(
+  print(
     `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.handOver?.attempts}, sealed for ${plan?.handOver?.pausedMs} ms`,
   );
-  say(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
-  say(`p99: ${ratio.toFixed(2)} times its value before the split (${verdict(ratio, P99_RATIO_GOAL)})`);
+  print(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
+  print(`p99: ${ratio.toFixed(2)} times its value before the split (${verdict(ratio, P99_RATIO_GOAL)})`);
   return [
     ...(plan?.state === 'done' ? [] : [`the split is ${plan?.state}: ${plan?.note}`]),
     ...moving.errors,

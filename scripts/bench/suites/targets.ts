@@ -6,9 +6,9 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { say, type BenchContext, type RunningSystem } from '../bench-context.js';
+import { print, type BenchContext, type RunningSystem } from '../bench-context.js';
 import { fillResp } from '../processes/drivers.js';
-import { keepFigures } from '../results/docs-table.js';
+import { saveFigures } from '../results/docs-table.js';
 import { floorTables } from '../results/figure-tables.js';
 import { rotate, type Row, type Turn } from '../results/rows.js';
 import { Results, type Sample } from '../results/samples.js';
@@ -46,9 +46,9 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
       const results = await measureAll({ ...context, lastRates: new Map() }, rows);
       if (context.children.isClosed) return 1; // interrupted
       const figures = figuresOf(results);
-      say(`\n${floorTables(figures)}`);
+      print(`\n${floorTables(figures)}`);
       report(context.options, conditions, rows, results);
-      if (context.options.docs) keepFigures(context.root, 'targets', conditions, figures);
+      if (context.options.docs) saveFigures(context.root, 'targets', conditions, figures);
       return rows.length > 0 && rows.every((row) => results.of(row.id).length > 0) ? 0 : 1;
     },
     TARGET_ROW_SETS.flat(),
@@ -65,7 +65,7 @@ async function measureAll(context: BenchContext, rows: readonly Row[]): Promise<
   }
   const runRound = async (number: number, results: Results, wanted: readonly Row[]): Promise<void> => {
     const hasTime = (): boolean => !context.children.isClosed;
-    const round: Round = { context, number, results, say: (line) => say(`  ${line}`), hasTime };
+    const round: Round = { context, number, results, print: (line) => print(`  ${line}`), hasTime };
     for (const row of TARGET_ROW_SETS.flatMap((set) => rotate(set, number))) {
       const system = systems.get(row.turn);
       if (system && wanted.includes(row))
@@ -74,13 +74,13 @@ async function measureAll(context: BenchContext, rows: readonly Row[]): Promise<
   };
   const { rounds, warmSeconds } = context.options;
   if (warmSeconds > 0) {
-    say('warming up');
+    print('warming up');
     const closedLoop = rows.filter((row) => row.perSecond === 0);
     await runRound(0, new Results(), closedLoop);
   }
   const results = new Results();
   for (let number = 0; number < rounds; number++) {
-    say(`round ${number + 1} of ${rounds}`);
+    print(`round ${number + 1} of ${rounds}`);
     await runRound(number, results, rows);
   }
   return results;

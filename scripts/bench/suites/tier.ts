@@ -3,7 +3,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { chargeOf } from '../../../src/kv/index.js';
-import { loopbackAddresses, numberOption, say, type BenchContext } from '../bench-context.js';
+import { loopbackAddresses, numberOption, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import { keyName } from '../load/random.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
@@ -66,10 +66,10 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     zipf: numberOption('zipf', values.zipf, 0.01, 2),
     pipeline: numberOption('pipeline', values.pipeline, 1, 1024),
   };
-  const nodeWords = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
-  const context = { ...defaults, options, nodeWords };
+  const nodeArgs = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
+  const context = { ...defaults, options, nodeArgs };
   const figures = await withCluster(context, (cluster) => measure(context, cluster, shape));
-  say(values.json ? JSON.stringify(figures) : describe(figures));
+  print(values.json ? JSON.stringify(figures) : describe(figures));
   const { ratio, inMemory, tiered, keys } = figures;
   return ratio >= RATIO_MIN && inMemory.errors + tiered.errors === 0 && keys === options.keys ? 0 : 1;
 }

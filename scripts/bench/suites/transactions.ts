@@ -5,11 +5,11 @@ import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { SLOT_COUNT } from '../../../src/base/index.js';
 import { table } from '../../docs/table.js';
-import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { measureCuts } from '../load/measure-cuts.js';
 import type { LoadResult } from '../load/meter.js';
 import { runMultiKeyLoad, type Request } from '../load/multi-key-load.js';
-import { keyName, type Dice } from '../load/random.js';
+import { keyName, type Random } from '../load/random.js';
 import { rotate } from '../results/rows.js';
 import { median } from '../results/statistics.js';
 import { withCluster, type RunningQuorate } from '../systems/quorate.js';
@@ -48,7 +48,7 @@ type Options = ReturnType<typeof readOptions>;
 /** One side of a comparison. */
 interface Side {
   readonly address: string;
-  readonly draw: (dice: Dice) => Request;
+  readonly draw: (random: Random) => Request;
 }
 
 interface Comparison {
@@ -95,7 +95,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
       ...(options.parts.includes('cut') ? await measureCuts(context, cluster, options.cuts) : []),
       ...(chosen.length > 0 ? await compare(cluster, chosen, options) : []),
     ];
-    for (const error of new Set(errors)) say(`FAILED: ${error}`);
+    for (const error of new Set(errors)) print(`FAILED: ${error}`);
     return errors.length === 0 ? 0 : 1;
   };
   return withCluster(context, measure, options.shards, (node) => [
@@ -108,9 +108,9 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
   const counters = Array.from({ length: shards }, (): string[] => []);
   for (let i = 0; i < keyCount; i++)
     counters[Math.floor((slotOf(`counter:${i}`) * shards) / SLOT_COUNT)]?.push(`counter:${i}`);
-  const counterIn = (shard: number, dice: Dice): string => {
+  const counterIn = (shard: number, random: Random): string => {
     const keys = counters[shard % shards] as string[];
-    return keys[dice.below(keys.length)] as string;
+    return keys[random.below(keys.length)] as string;
   };
   const transfer = (from: string, to: string): Request => [
     ['MULTI'],
@@ -118,17 +118,17 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
     ['INCRBY', to, '1'],
     ['EXEC'],
   ];
-  const across = (dice: Dice): Request => {
-    const shard = dice.below(shards);
-    return transfer(counterIn(shard, dice), counterIn(shard + 1 + dice.below(shards - 1), dice));
+  const across = (random: Random): Request => {
+    const shard = random.below(shards);
+    return transfer(counterIn(shard, random), counterIn(shard + 1 + random.below(shards - 1), random));
   };
-  const within = (dice: Dice): Request => {
-    const shard = dice.below(shards);
-    return transfer(counterIn(shard, dice), counterIn(shard, dice));
+  const within = (random: Random): Request => {
+    const shard = random.below(shards);
+    return transfer(counterIn(shard, random), counterIn(shard, random));
   };
   const [[hot = '', neighbor = ''] = [], [remote = ''] = []] = counters;
-  const keysOf = (dice: Dice): string[] =>
-    Array.from({ length: KEYS_PER_COMMAND }, () => keyName(dice.below(keyCount)));
+  const keysOf = (random: Random): string[] =>
+    Array.from({ length: KEYS_PER_COMMAND }, () => keyName(random.below(keyCount)));
   const againstFast = (part: Part, draw: Side['draw']): Comparison => ({
     part,
     title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, versus \`transactions=fast\``,
@@ -148,8 +148,8 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
       atomic: { address, draw: () => transfer(hot, remote) },
       baseline: { address, draw: () => transfer(hot, neighbor) },
     },
-    againstFast('mset', (dice) => [['MSET', ...keysOf(dice).flatMap((key) => [key, VALUE])]]),
-    againstFast('mget', (dice) => [['MGET', ...keysOf(dice)]]),
+    againstFast('mset', (random) => [['MSET', ...keysOf(random).flatMap((key) => [key, VALUE])]]),
+    againstFast('mget', (random) => [['MGET', ...keysOf(random)]]),
   ];
 }
 
@@ -189,7 +189,7 @@ async function compare(
   const ratioOf = ({ atomic, baseline }: (typeof rows)[number]['results']): number =>
     median(atomic.map(({ perSecond }, i) => perSecond / (baseline[i] as LoadResult).perSecond));
   const figures = ['per second', 'p99 ms', 'CPU µs'];
-  say(
+  print(
     table(
       ['request', 'pipeline', ...figures, `baseline: ${figures[0]}`, ...figures.slice(1), 'throughput ratio'],
       rows.map(({ title, pipeline, results }) => [
@@ -204,7 +204,7 @@ async function compare(
   for (const { pipeline, results } of rows.filter(({ part }) => part === 'multi')) {
     const ratio = ratioOf(results);
     const verdict = `goal: at least ${RATE_RATIO_GOAL}, ${ratio >= RATE_RATIO_GOAL ? 'met' : 'MISSED'}`;
-    say(`two shards versus one, pipeline ${pipeline}: ${ratio.toFixed(2)} (${verdict})`);
+    print(`two shards versus one, pipeline ${pipeline}: ${ratio.toFixed(2)} (${verdict})`);
   }
   return errors;
 }

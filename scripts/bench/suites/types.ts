@@ -6,7 +6,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
 
-import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import type { Command, LongRequest } from '../load/long-requests.js';
 import { measureLong, send } from '../load/measure-long.js';
 import { residentBytesOf } from '../memory/servers.js';
@@ -103,7 +103,7 @@ async function printRates(
   for (let round = 0; round <= rounds; round++) {
     for (const [system, port] of ports.entries()) {
       for (const command of rotate(RATE_GROUPS, round).flat()) {
-        const words = [
+        const args = [
           '-p',
           port,
           '-c',
@@ -116,18 +116,18 @@ async function printRates(
           1e9,
           '--csv',
         ];
-        const line = ['redis-benchmark', ...words.map(String), ...command.split(' ')];
+        const line = ['redis-benchmark', ...args.map(String), ...command.split(' ')];
         const { out } = await context.children.run('redis-benchmark', line, RUN_MS_MAX, context.scratch);
         if (round > 0)
           rates.get(command)?.[system]?.push(Number(out.trim().split('\n').at(-1)?.split('","')[1]));
       }
     }
   }
-  say(`\n| ${shape.name} | Quorate, per second | relative to SET | Redis, per second |\n|---|---|---|---|`);
+  print(`\n| ${shape.name} | Quorate, per second | relative to SET | Redis, per second |\n|---|---|---|---|`);
   const [[setRates = []] = []] = rates.values();
   for (const [command, [ours = [], theirs = []]] of rates) {
     const ratio = median(ours.map((rate, round) => rate / (setRates[round] as number)));
-    say(
+    print(
       `| ${command.split(' ')[0]} | ${rounded(median(ours))} | ${ratio.toFixed(2)} | ${rounded(median(theirs))} |`,
     );
   }
@@ -155,10 +155,10 @@ function wordOf(word: string, n: number): string {
 }
 
 async function compareMemory(context: BenchContext): Promise<void> {
-  say('\n| resident bytes per element | Quorate | Redis | ratio |\n|---|---|---|---|');
+  print('\n| resident bytes per element | Quorate | Redis | ratio |\n|---|---|---|---|');
   const file = path.join(context.root, 'scripts', 'bench', 'memory', 'collection-child.mjs');
   for (const [type, command] of Object.entries(ADDING)) {
-    const words = command.split(' ');
+    const args = command.split(' ');
     // Use a small nursery, because its size would otherwise vary by megabytes.
     const line = [
       process.execPath,
@@ -166,17 +166,16 @@ async function compareMemory(context: BenchContext): Promise<void> {
       '--max-semi-space-size=1',
       file,
       String(MEMORY_ELEMENTS),
-      ...words,
+      ...args,
     ];
     const ours =
       Number((await context.children.run(type, line, RUN_MS_MAX, context.root)).out) / MEMORY_ELEMENTS;
-    const theirs =
-      (await inFolder(context, (folder) => redisBytes(context, folder, words))) / MEMORY_ELEMENTS;
-    say(`| ${type} | ${ours.toFixed(1)} | ${theirs.toFixed(1)} | ${(ours / theirs).toFixed(2)} |`);
+    const theirs = (await inFolder(context, (folder) => redisBytes(context, folder, args))) / MEMORY_ELEMENTS;
+    print(`| ${type} | ${ours.toFixed(1)} | ${theirs.toFixed(1)} | ${(ours / theirs).toFixed(2)} |`);
   }
 }
 
-async function redisBytes(context: BenchContext, folder: string, words: readonly string[]): Promise<number> {
+async function redisBytes(context: BenchContext, folder: string, args: readonly string[]): Promise<number> {
   const redis = await startRedis(context, folder, ['--appendonly', 'no']);
   const client = new Redis(redis.port, '127.0.0.1');
   await client.ping();
@@ -184,7 +183,7 @@ async function redisBytes(context: BenchContext, folder: string, words: readonly
   for (let first = 0; first < MEMORY_ELEMENTS; first += 1000)
     await send(
       client,
-      Array.from({ length: 1000 }, (_, i) => words.map((word) => wordOf(word, first + i))),
+      Array.from({ length: 1000 }, (_, i) => args.map((word) => wordOf(word, first + i))),
     );
   const bytes = residentBytesOf(redis.pids[0] as number) - before;
   client.disconnect();

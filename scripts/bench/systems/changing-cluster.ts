@@ -20,8 +20,8 @@ const PROGRAM = path.resolve('dist/bin/quorate.js');
 const SHARDS = 16;
 const CALL_MS = 10_000;
 const STEP_MS_MAX = 300_000;
-const LOOK_MS = 200;
-const ASK_AGAIN_MS = 250;
+const POLL_MS = 200;
+const RETRY_MS = 250;
 const TRIES = 40;
 /** How long systemd and Docker wait before restarting a crashed process. */
 const SUPERVISOR_MS = 100;
@@ -34,7 +34,7 @@ export interface Node {
   readonly grpc: string;
   readonly resp: string;
   readonly http: string;
-  readonly words: readonly string[];
+  readonly args: readonly string[];
   readonly log: string;
   child: Child;
 }
@@ -94,9 +94,9 @@ export class ChangingCluster {
     const join = this.nodes.length === 0 ? [] : ['--join', this.nodes.map((node) => node.grpc).join(',')];
     const listen = ['--grpc', grpc, '--peer', peer, '--resp', resp, '--http', http];
     const own = ['--watch-parent', '--data', path.join(this.scratch, `n${number}`), '--log-level', 'warn'];
-    const words = [PROGRAM, 'server', ...own, ...listen, ...join, ...this.flags];
+    const args = [PROGRAM, 'server', ...own, ...listen, ...join, ...this.flags];
     const log = path.join(this.scratch, `n${number}.log`);
-    const node = { number, grpc, resp, http, words, log, child: this.spawn(words, log) };
+    const node = { number, grpc, resp, http, args, log, child: this.spawn(args, log) };
     this.nodes.push(node);
     return node;
   }
@@ -109,7 +109,7 @@ export class ChangingCluster {
   }
 
   startAgain(node: Node): void {
-    node.child = this.spawn(node.words, node.log);
+    node.child = this.spawn(node.args, node.log);
   }
 
   /**
@@ -117,7 +117,7 @@ export class ChangingCluster {
    * spawning blocks this process, and with it the load, for tens of milliseconds.
    */
   async restart(node: Node, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> {
-    const command = ['sh', '-c', 'read -r _ && exec "$@"', 'sh', process.execPath, ...node.words];
+    const command = ['sh', '-c', 'read -r _ && exec "$@"', 'sh', process.execPath, ...node.args];
     const successor = this.children.start('node', command, node.log, this.scratch);
     await sleep(SHELL_MS);
     const code = await this.stop(node, signal);
@@ -146,7 +146,7 @@ export class ChangingCluster {
     let problem = 'no node is running';
     for (let tries = 0; tries < TRIES; tries++) {
       for (const node of this.nodes) {
-        if (node.child.isEnded) continue;
+        if (node.child.hasExited) continue;
         const answer = await new Promise<ControlMethods[M]['response'] | null>((resolve, reject) =>
           this.control.call(node.grpc, method, request, CALL_MS, (failure, response) => {
             problem = failure?.message ?? problem;
@@ -156,23 +156,23 @@ export class ChangingCluster {
         );
         if (answer !== null) return answer;
       }
-      await sleep(ASK_AGAIN_MS);
+      await sleep(RETRY_MS);
     }
     throw new Error(`${method}: ${problem}`);
   }
 
-  look(): Promise<ClusterResponse> {
+  describeCluster(): Promise<ClusterResponse> {
     return this.ask('cluster', { forwarded: false });
   }
 
   async idOf({ grpc }: Node): Promise<number> {
-    const { nodes } = await this.look();
+    const { nodes } = await this.describeCluster();
     const id = nodes.find(({ addresses }) => addresses.grpc === grpc)?.id;
     if (id === undefined) throw new Error(`${grpc} is not a cluster member`);
     return id;
   }
 
-  wish(what: AdminRequest): Promise<ManageResponse> {
+  manage(what: AdminRequest): Promise<ManageResponse> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 
@@ -180,15 +180,17 @@ export class ChangingCluster {
   async settled(isRight: (cluster: ClusterResponse) => boolean): Promise<ClusterResponse> {
     const endMs = performance.now() + STEP_MS_MAX;
     while (performance.now() < endMs) {
-      const cluster = await this.look();
+      const cluster = await this.describeCluster();
       const isCalm = cluster.plans.every(({ state }) => state === 'done' || state === 'aborted');
       if (isCalm && isRight(cluster)) return cluster;
-      await sleep(LOOK_MS);
+      await sleep(POLL_MS);
     }
-    throw new Error(`the cluster did not settle in time: ${JSON.stringify((await this.look()).plans.at(-1))}`);
+    throw new Error(
+      `the cluster did not settle in time: ${JSON.stringify((await this.describeCluster()).plans.at(-1))}`,
+    );
   }
 
-  private spawn(words: readonly string[], log: string): Child {
-    return this.children.start('node', [process.execPath, ...words], log, this.scratch);
+  private spawn(args: readonly string[], log: string): Child {
+    return this.children.start('node', [process.execPath, ...args], log, this.scratch);
   }
 }

@@ -20,9 +20,9 @@ export async function startFloor(
   for (let i = 0; i < NODES; i++) {
     const port = ports[i] as number;
     const peerPorts = ports.slice(NODES, NODES + i + 1).reverse();
-    const words = [path.join(folder, `journal-${i}`), port, ...peerPorts].map(String);
+    const args = [path.join(folder, `journal-${i}`), port, ...peerPorts].map(String);
     const logFile = path.join(folder, `floor-${i}.log`);
-    nodes.push(children.start(`floor ${i}`, [process.execPath, program, ...words], logFile, folder));
+    nodes.push(children.start(`floor ${i}`, [process.execPath, program, ...args], logFile, folder));
     await until(() => isListening(port), 'the floor is listening', START_MS_MAX);
   }
   return {

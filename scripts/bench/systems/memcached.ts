@@ -26,11 +26,11 @@ export async function startMemcached(
   const [port = 0] = await freePorts(1);
   const megabytes = 1024 + Math.ceil((2 * keys * (valueBytes + ITEM_BYTES)) / 2 ** 20);
   // prettier-ignore
-  const words = ['memcached', '--listen', '127.0.0.1', '--port', port, '--memory-limit', megabytes,
+  const args = ['memcached', '--listen', '127.0.0.1', '--port', port, '--memory-limit', megabytes,
     '--user', os.userInfo().username];
   const child = context.children.start(
     'memcached',
-    words.map(String),
+    args.map(String),
     path.join(folder, 'server.log'),
     folder,
   );

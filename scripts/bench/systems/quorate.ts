@@ -53,7 +53,7 @@ export async function startCluster(
       .map((port) => `127.0.0.1:${port}`)
       .join(','),
   ]);
-  await until(() => allAnswer(nodes.httpPorts, '/healthz'), 'the nodes are listening', START_MS_MAX);
+  await until(() => allRespond(nodes.httpPorts, '/healthz'), 'the nodes are listening', START_MS_MAX);
   const init = ['init', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`, '--shards', String(shards)];
   await context.children.run(
     'quorate init',
@@ -61,9 +61,9 @@ export async function startCluster(
     START_MS_MAX,
     folder,
   );
-  await until(() => allAnswer(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
-  await keepShards(context, nodes, folder);
-  await untilLeadersStay(nodes);
+  await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
+  await disableAutoSplit(context, nodes, folder);
+  await untilLeadersAreStable(nodes);
   return nodes;
 }
 
@@ -87,17 +87,17 @@ export async function startSingle(
   more: readonly string[] = [],
 ): Promise<RunningQuorate> {
   const nodes = await startNodes(context, folder, 1, () => ['--single', '--shards', String(shards), ...more]);
-  await until(() => allAnswer(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
-  await keepShards(context, nodes, folder);
+  await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
+  await disableAutoSplit(context, nodes, folder);
   return nodes;
 }
 
 /** Disables automatic splits, so that the shard count stays as the benchmark requested. */
-async function keepShards(context: BenchContext, nodes: RunningQuorate, folder: string): Promise<void> {
-  const words = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
+async function disableAutoSplit(context: BenchContext, nodes: RunningQuorate, folder: string): Promise<void> {
+  const args = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
   await context.children.run(
     'quorate config',
-    [process.execPath, context.program, ...words],
+    [process.execPath, context.program, ...args],
     START_MS_MAX,
     folder,
   );
@@ -115,7 +115,7 @@ async function startNodes(
   const movedPorts = context.hasMoved ? take(4) : [];
   const at = (port: number | undefined): string => `127.0.0.1:${port}`;
   const start = (i: number): Child => {
-    const words = [
+    const args = [
       'server',
       '--watch-parent',
       '--data',
@@ -123,7 +123,7 @@ async function startNodes(
       '--log-level',
       'warn',
     ];
-    words.push(
+    args.push(
       '--grpc',
       at(grpcPorts[i]),
       '--peer',
@@ -133,14 +133,14 @@ async function startNodes(
       '--resp',
       at(forwardPorts[i]),
     );
-    if (context.hasMoved) words.push('--resp', `${at(movedPorts[i])},routing=moved`);
-    words.push(...more(i, grpcPorts));
+    if (context.hasMoved) args.push('--resp', `${at(movedPorts[i])},routing=moved`);
+    args.push(...more(i, grpcPorts));
     const command = [
       ...(context.tracer ?? []),
       process.execPath,
-      ...context.nodeWords,
+      ...context.nodeArgs,
       context.program,
-      ...words,
+      ...args,
     ];
     return context.children.start(`node ${i + 1}`, command, path.join(folder, `n${i + 1}.log`), folder);
   };
@@ -163,8 +163,9 @@ async function startNodes(
       await killed.ended;
       const child = (children[node] = start(node));
       const isReady = (): Promise<boolean> => {
-        if (child.isEnded) throw new Error(`${child.name} exited with code ${child.code} after its restart`);
-        return allAnswer(httpPorts.slice(node, node + 1), '/readyz');
+        if (child.hasExited)
+          throw new Error(`${child.name} exited with code ${child.code} after its restart`);
+        return allRespond(httpPorts.slice(node, node + 1), '/readyz');
       };
       await until(isReady, 'the node is ready again', timeoutMs);
       return (pids[node] = child.pid);
@@ -176,7 +177,7 @@ async function startNodes(
 }
 
 /** Waits until no leader has changed for two seconds. On timeout, the benchmark proceeds anyway. */
-async function untilLeadersStay(nodes: RunningQuorate): Promise<void> {
+async function untilLeadersAreStable(nodes: RunningQuorate): Promise<void> {
   const endMs = performance.now() + BALANCE_MS_MAX;
   let last = '';
   let sinceMs = performance.now();
@@ -195,7 +196,7 @@ async function metricsPage(port: number): Promise<string> {
   return response.text();
 }
 
-async function allAnswer(ports: readonly number[], page: string): Promise<boolean> {
+async function allRespond(ports: readonly number[], page: string): Promise<boolean> {
   try {
     const answers = await Promise.all(
       ports.map((port) => fetch(`http://127.0.0.1:${port}${page}`, { signal: AbortSignal.timeout(2000) })),

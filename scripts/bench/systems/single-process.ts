@@ -20,9 +20,9 @@ export async function startRedis(
 ): Promise<RunningRespServer> {
   const [port = 0] = await freePorts(1);
   // prettier-ignore
-  const words = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
+  const args = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
     '--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0', ...more];
-  const child = context.children.start('redis-server', words, path.join(folder, 'server.log'), folder);
+  const child = context.children.start('redis-server', args, path.join(folder, 'server.log'), folder);
   await until(() => isListening(port), 'redis-server is listening', START_MS_MAX);
   return { port, pids: [child.pid], stop: () => child.stop() };
 }

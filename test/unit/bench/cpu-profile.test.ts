@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 
-import { describeProfile, moduleOf, summariseProfiles } from '../../../scripts/bench/profile/cpu-profile.js';
+import { describeProfile, moduleOf, summarizeProfiles } from '../../../scripts/bench/profile/cpu-profile.js';
 import type { CpuProfile } from '../../../scripts/bench/profile/cpu-profile.js';
 
 const frame = (id: number, functionName: string, url: string): CpuProfile['nodes'][number] => ({
@@ -28,7 +28,7 @@ const PROFILE: CpuProfile = {
 
 describe('a profile', () => {
   it('charges each function the time until the next sample, and reports idle time separately', () => {
-    const summary = summariseProfiles([PROFILE]);
+    const summary = summarizeProfiles([PROFILE]);
     expect(summary.idleMs).toBeCloseTo(0.1);
     expect(summary.busyMs).toBeCloseTo(0.9);
     expect(
@@ -41,7 +41,7 @@ describe('a profile', () => {
   });
 
   it('is summed over nodes', () => {
-    const summary = summariseProfiles([PROFILE, PROFILE]);
+    const summary = summarizeProfiles([PROFILE, PROFILE]);
     expect(summary.modules.map(({ module, selfMs }) => [module, Math.round(selfMs * 1000)])).toEqual([
       ['src/kv', 1000],
       ['native', 800],
@@ -49,7 +49,7 @@ describe('a profile', () => {
   });
 
   it('counts only what lies in the window', () => {
-    const summary = summariseProfiles([PROFILE], 1200, 1500);
+    const summary = summarizeProfiles([PROFILE], 1200, 1500);
     expect(summary.functions.map(({ name, selfMs }) => [name, Math.round(selfMs * 1000)])).toEqual([
       ['apply', 300],
     ]);
@@ -57,8 +57,8 @@ describe('a profile', () => {
   });
 
   it('is printed with percentages, even when empty', () => {
-    expect(describeProfile(summariseProfiles([PROFILE]), 5)).toMatch(/55\.6 % {2}apply {2}src\/kv/);
-    expect(describeProfile(summariseProfiles([]), 5)).toContain('0.0 % busy');
+    expect(describeProfile(summarizeProfiles([PROFILE]), 5)).toMatch(/55\.6 % {2}apply {2}src\/kv/);
+    expect(describeProfile(summarizeProfiles([]), 5)).toContain('0.0 % busy');
   });
 });
 

@@ -9,7 +9,7 @@ import {
   benchmarksPage,
   docsRows,
   docsTable,
-  keepFigures,
+  saveFigures,
 } from '../../../scripts/bench/results/docs-table.js';
 import { parseOptions } from '../../../scripts/bench/options.js';
 import { ROWS, selectRows } from '../../../scripts/bench/results/rows.js';
@@ -40,9 +40,9 @@ it('keeps the figures of other commands when one is measured again', () => {
     copyFileSync(file, path.join(root, file));
   writeFileSync(path.join(root, 'docs/benchmarks/targets.json'), '{}');
   const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;
-  keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 1 });
-  keepFigures(root, 'fill --only counts', conditions, { 'fill.written': 3.6 });
-  keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 12_000, 'node.writes.64x1/floor': 0.5 });
+  saveFigures(root, 'targets', conditions, { 'node.writes.64x1': 1 });
+  saveFigures(root, 'fill --only counts', conditions, { 'fill.written': 3.6 });
+  saveFigures(root, 'targets', conditions, { 'node.writes.64x1': 12_000, 'node.writes.64x1/floor': 0.5 });
   const page = readFileSync(path.join(root, 'docs/reference/benchmarks.md'), 'utf8');
   expect(page).toContain('| writes, 64 clients | 12,000 | 0.50 | - |');
   expect(page).toContain('| 3.60 | at most 3.5 | 2 | missed |');

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import {
   describeVerdicts,
   exitCodeOf,
-  judgeRow,
+  checkRow,
   type RowVerdict,
 } from '../../../scripts/bench/guard/verdict.js';
 import { Results } from '../../../scripts/bench/results/samples.js';
@@ -17,7 +17,7 @@ type Round = readonly [cpuUs: number, perSecond: number] | null;
 function resultsOf(rounds: readonly Round[]): Results {
   const results = new Results();
   rounds.forEach((round, number) => {
-    if (round === null) return results.refuse(ROW, 'a node has ended');
+    if (round === null) return results.reject(ROW, 'a node has ended');
     const [cpuUs, perSecond] = round;
     const rest = { seconds: 1, p50Ms: 1, p99Ms: 1, clientCpuSeconds: 1, errors: 0, notes: [] };
     results.add(ROW, number, {
@@ -36,7 +36,7 @@ const BASE = resultsOf([
   [100, 1000],
   [200, 500],
 ]);
-const judge = (...ours: Round[]): RowVerdict => judgeRow(ROW, resultsOf(ours), BASE, 3, BOUNDS);
+const judge = (...ours: Round[]): RowVerdict => checkRow(ROW, resultsOf(ours), BASE, 3, BOUNDS);
 
 describe('the guard', () => {
   it('passes a checkout within the bounds, even if one round was noisy', () => {

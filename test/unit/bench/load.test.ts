@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { Dice, keyName } from '../../../scripts/bench/load/random.js';
+import { Random, keyName } from '../../../scripts/bench/load/random.js';
 import { ReplyScanner } from '../../../scripts/bench/load/reply-scanner.js';
 import { parseReply, slotOwners } from '../../../scripts/bench/load/resp-values.js';
 
@@ -78,7 +78,7 @@ describe('keys', () => {
   it('are drawn within their range, spread over it, and repeatably', () => {
     fc.assert(
       fc.property(fc.nat(1000), fc.integer({ min: 2, max: 500 }), (seed, count) => {
-        const [one, two] = [new Dice(seed), new Dice(seed)];
+        const [one, two] = [new Random(seed), new Random(seed)];
         const drawn = Array.from({ length: 2000 }, () => one.below(count));
         expect(drawn).toEqual(Array.from({ length: 2000 }, () => two.below(count)));
         expect(Math.min(...drawn)).toBeGreaterThanOrEqual(0);

@@ -4,17 +4,17 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { readCountersOf, whyReadsDontCount } from '../../../scripts/bench/processes/read-proof.js';
+import { readCountersOf, findReadProblem } from '../../../scripts/bench/processes/read-proof.js';
 
 const ZERO = { confirmed: 0, rounds: 0, inLog: 0, witnessed: 0 };
 
 describe('reads', () => {
   it('count when each was confirmed and there were enough rounds', () => {
     expect(
-      whyReadsDontCount(ZERO, { confirmed: 1000, rounds: 100, inLog: 0, witnessed: 0 }, 1000, 64),
+      findReadProblem(ZERO, { confirmed: 1000, rounds: 100, inLog: 0, witnessed: 0 }, 1000, 64),
     ).toBeNull();
     expect(
-      whyReadsDontCount(
+      findReadProblem(
         { confirmed: 500, rounds: 40, inLog: 0, witnessed: 0 },
         { confirmed: 1500, rounds: 56, inLog: 0, witnessed: 0 },
         1000,
@@ -24,37 +24,37 @@ describe('reads', () => {
   });
 
   it('are rejected when one was not confirmed', () => {
-    expect(whyReadsDontCount(ZERO, { confirmed: 999, rounds: 999, inLog: 0, witnessed: 0 }, 1000, 64)).toBe(
+    expect(findReadProblem(ZERO, { confirmed: 999, rounds: 999, inLog: 0, witnessed: 0 }, 1000, 64)).toBe(
       'not linearizable: 999 of 1000 reads were confirmed by a ReadIndex round',
     );
   });
 
   it('are rejected when the confirmations are those of an earlier run', () => {
     const before = { confirmed: 5000, rounds: 500, inLog: 0, witnessed: 0 };
-    expect(whyReadsDontCount(before, before, 1000, 64)).toContain('0 of 1000');
+    expect(findReadProblem(before, before, 1000, 64)).toContain('0 of 1000');
   });
 
   it('are rejected when fewer rounds ran than the open reads allow', () => {
     expect(
-      whyReadsDontCount(ZERO, { confirmed: 1000, rounds: 15, inLog: 0, witnessed: 0 }, 1000, 64),
+      findReadProblem(ZERO, { confirmed: 1000, rounds: 15, inLog: 0, witnessed: 0 }, 1000, 64),
     ).toContain('at least 16');
     expect(
-      whyReadsDontCount(ZERO, { confirmed: 1000, rounds: 0, inLog: 0, witnessed: 0 }, 1000, Infinity),
+      findReadProblem(ZERO, { confirmed: 1000, rounds: 0, inLog: 0, witnessed: 0 }, 1000, Infinity),
     ).toContain('at least 1');
   });
 
   it('that went through the log need no round, and excuse no other read', () => {
     const after = { confirmed: 40, rounds: 4, inLog: 960, witnessed: 0 };
-    expect(whyReadsDontCount(ZERO, after, 1000, 64)).toBeNull();
-    expect(whyReadsDontCount(ZERO, { ...after, inLog: 959 }, 1000, 64)).toContain('40 of 41');
-    expect(whyReadsDontCount({ ...ZERO, inLog: 960 }, after, 1000, 64)).toContain('40 of 1000');
-    expect(
-      whyReadsDontCount(ZERO, { confirmed: 40, rounds: 0, inLog: 960, witnessed: 0 }, 1000, 64),
-    ).toContain('at least 1');
+    expect(findReadProblem(ZERO, after, 1000, 64)).toBeNull();
+    expect(findReadProblem(ZERO, { ...after, inLog: 959 }, 1000, 64)).toContain('40 of 41');
+    expect(findReadProblem({ ...ZERO, inLog: 960 }, after, 1000, 64)).toContain('40 of 1000');
+    expect(findReadProblem(ZERO, { confirmed: 40, rounds: 0, inLog: 960, witnessed: 0 }, 1000, 64)).toContain(
+      'at least 1',
+    );
   });
 
   it('need no rounds if there were none', () => {
-    expect(whyReadsDontCount(ZERO, ZERO, 0, 64)).toBeNull();
+    expect(findReadProblem(ZERO, ZERO, 0, 64)).toBeNull();
   });
 
   it('of an honest server always count, however its rounds were filled', () => {
@@ -63,7 +63,7 @@ describe('reads', () => {
       fc.property(fills, (filled) => {
         const reads = filled.reduce((sum, count) => sum + count, 0);
         expect(
-          whyReadsDontCount(
+          findReadProblem(
             ZERO,
             { confirmed: reads, rounds: filled.length, inLog: 0, witnessed: 0 },
             reads,
@@ -98,6 +98,6 @@ describe('the counters', () => {
 
 it('witnessed reads need no round, and all others still do', () => {
   const after = { confirmed: 300, rounds: 30, inLog: 0, witnessed: 700 };
-  expect(whyReadsDontCount(ZERO, after, 1000, 64)).toBeNull();
-  expect(whyReadsDontCount({ ...ZERO, witnessed: 1 }, after, 1000, 64)).toContain('300 of 301');
+  expect(findReadProblem(ZERO, after, 1000, 64)).toBeNull();
+  expect(findReadProblem({ ...ZERO, witnessed: 1 }, after, 1000, 64)).toContain('300 of 301');
 });

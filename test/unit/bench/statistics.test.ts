@@ -15,7 +15,7 @@ describe('figures of a few rounds', () => {
     expect(median([10, 11, 12, 13, 9000])).toBe(12);
     expect(median([4, 1, 3, 2])).toBe(2.5);
     expect(spreadOf([3, 1, 2])).toEqual({ median: 2, low: 1, high: 3, count: 3 });
-    expect(() => median([])).toThrow('nothing');
+    expect(() => median([])).toThrow('empty list');
   });
 
   it('have a median with at most half of them on each side', () => {
@@ -32,7 +32,7 @@ describe('figures of a few rounds', () => {
     expect(quantile([5, 1, 4, 2, 3], 0.5)).toBe(3);
     expect(quantile([5, 1, 4, 2, 3], 0.99)).toBe(5);
     expect(quantile([5, 1, 4, 2, 3], 0)).toBe(1);
-    expect(() => quantile([], 0.5)).toThrow('nothing');
+    expect(() => quantile([], 0.5)).toThrow('empty list');
   });
 });
 

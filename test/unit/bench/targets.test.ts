@@ -7,7 +7,7 @@ import { ROWS } from '../../../scripts/bench/results/rows.js';
 import type { Row } from '../../../scripts/bench/results/rows.js';
 import { Results } from '../../../scripts/bench/results/samples.js';
 import type { Sample } from '../../../scripts/bench/results/samples.js';
-import { figuresOf, judgeAll, TARGET_ROW_SETS, TARGETS } from '../../../scripts/bench/results/targets.js';
+import { figuresOf, checkTargets, TARGET_ROW_SETS, TARGETS } from '../../../scripts/bench/results/targets.js';
 import type { Verdict } from '../../../scripts/bench/results/targets.js';
 
 function sample(perSecond: number, more: Partial<Sample> = {}): Sample {
@@ -29,7 +29,7 @@ function row(id: string): Row {
 }
 
 function verdict(results: Results, figure: string): Verdict | undefined {
-  return judgeAll(figuresOf(results)).find((candidate) => candidate.figure === figure);
+  return checkTargets(figuresOf(results)).find((candidate) => candidate.figure === figure);
 }
 
 describe('a target', () => {
@@ -107,7 +107,7 @@ describe('the table of rows', () => {
 
   it('shows what was rejected and why, next to what was measured', () => {
     const results = new Results();
-    results.refuse('map.reads.64x1', 'not linearizable: 0 of 10 reads');
+    results.reject('map.reads.64x1', 'not linearizable: 0 of 10 reads');
     results.add('map.writes.64x1', 0, sample(1, { notes: ['the target rate was not reached'] }));
     const table = rowTable([row('map.reads.64x1'), row('map.writes.64x1')], results);
     expect(table).toContain('map.reads.64x1: not linearizable: 0 of 10 reads');

@@ -1,7 +1,7 @@
 /** The license and vulnerability checks, and the bill of materials. */
 import { expect, it } from 'vitest';
 
-import { judgeAudit } from '../../../scripts/dependencies/audit.js';
+import { checkAudit } from '../../../scripts/dependencies/audit.js';
 import { billOfMaterials } from '../../../scripts/dependencies/bill-of-materials.js';
 import { licenseProblems } from '../../../scripts/dependencies/licenses.js';
 import { packagesOf, readLockFile } from '../../../scripts/dependencies/locked-packages.js';
@@ -28,7 +28,7 @@ it.each([
   ['{"error":{"code":"ENOLOCK"}}', 'FAILED', /ENOLOCK/],
   ['', 'FAILED', /printed nothing/],
 ])('an audit that prints %j is %s', (output, outcome, text) => {
-  expect(judgeAudit(output)).toEqual({ outcome, text: expect.stringMatching(text) });
+  expect(checkAudit(output)).toEqual({ outcome, text: expect.stringMatching(text) });
 });
 
 it('the bill of materials lists each shipped package once', () => {
