@@ -1,4 +1,5 @@
 /** Parses command lines and formats replies the way redis-cli does. */
+import { count } from './format.js';
 import { bytesOfBase64, bytesOfText, printable } from './bytes.js';
 
 /** A reply of `/v1/call`. */
@@ -102,6 +103,6 @@ function formatItems(budget: Budget, type: string, items: readonly Reply[]): str
     const label = `${String(i + 1).padStart(String(rows.length).length)}${mark} `;
     return label + row.replaceAll('\n', `\n${' '.repeat(label.length)}`);
   });
-  if (items.length > texts.length) lines.push(`… (${items.length - texts.length} more items)`);
+  if (items.length > texts.length) lines.push(`… (${count(items.length - texts.length, 'more item')})`);
   return lines.join('\n');
 }

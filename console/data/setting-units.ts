@@ -1,6 +1,6 @@
 /** Formats the values of cluster settings with their units. */
 import { parseByteSize } from '../../src/settings/units.js';
-import { count, time, whole } from './format.js';
+import { count, time, whole, keysText } from './format.js';
 
 const TIME_UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1000]] as const;
 const SIZE_UNITS = [['TiB', 2 ** 40], ['GiB', 2 ** 30], ['MiB', 2 ** 20], ['KiB', 2 ** 10]] as const;
@@ -17,7 +17,7 @@ const FORMATS: readonly (readonly [RegExp, (value: number) => string])[] = [
   [/bytesPerSecond/i, (bytes) => `${exact(bytes, SIZE_UNITS, 'B')}/s`],
   [/Bytes$|^memory\.max$/, (bytes) => exact(bytes, SIZE_UNITS, 'B')],
   [/\.loadMin$|\.splitLoad$/, (rate) => `${whole(rate)} operations/s`],
-  [/\.maxItems$/, (keys) => `${whole(keys)} keys`],
+  [/\.maxItems$/, (keys) => `${keysText(keys)}`],
   [/^replicas$/, (replicas) => count(replicas, 'replica')],
   [/^moves\.perNodeMax$/, (moves) => count(moves, 'move')],
   [/\.copiedUpTo$/, time],

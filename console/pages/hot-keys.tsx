@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 
 import type { ResponseOf } from '../data/api.js';
 import { bytesOfBase64, printable } from '../data/bytes.js';
-import { compact, duration, percent, size, whole } from '../data/format.js';
+import { compact, duration, percent, size, whole, keysText } from '../data/format.js';
 import { useFollowed } from '../data/live.js';
 import { Card, KeyLink, Loaded, Meter } from '../parts/basics.js';
 import { Table } from '../parts/table.js';
@@ -70,8 +70,8 @@ export function HotKeysPage(): VNode {
               title="Big keys"
               hint={
                 searchedKeys < totalKeys
-                  ? `Searching: ${whole(searchedKeys)} of ${whole(totalKeys)} keys so far`
-                  : `The largest of ${whole(totalKeys)} keys`
+                  ? `Searching: ${whole(searchedKeys)} of ${keysText(totalKeys)} so far`
+                  : `The largest of ${keysText(totalKeys)}`
               }
             >
               <Table

@@ -1,4 +1,5 @@
 /** A user's runtime state on one node, and the logins of that user's connections. */
+import { count } from '../base/index.js';
 import type { MonoMs } from '../base/index.js';
 import type { Permissions } from '../kv/acl/index.js';
 import type { User } from './user-table.js';
@@ -51,7 +52,7 @@ export class Principal {
     this.permissions = permissions;
     this.requests.setRate(requestsPerSecondMax);
     this.bytes.setRate(bytesPerSecondMax);
-    this.tooManyRequests = this.quotaText(`${requestsPerSecondMax} requests per second`);
+    this.tooManyRequests = this.quotaText(`${count(requestsPerSecondMax, 'request')} per second`);
     this.tooManyBytes = this.quotaText(`${bytesPerSecondMax} bytes per second`);
     this.isChecked =
       isAudited || !permissions.allowsEverything || requestsPerSecondMax + bytesPerSecondMax > 0;
@@ -77,7 +78,7 @@ export class Principal {
   refusalOfConnection(): string {
     const { connectionsMax } = this.user;
     const hasRoom = connectionsMax === 0 || this.logins.size < connectionsMax;
-    return hasRoom ? '' : this.quotaText(`${connectionsMax} connections`);
+    return hasRoom ? '' : this.quotaText(`${count(connectionsMax, 'connection')}`);
   }
 
   private quotaText(quota: string): string {

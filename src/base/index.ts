@@ -20,6 +20,7 @@ export * from './linked-keys.js';
 export * from './metrics.js';
 export * from './node-info.js';
 export * from './ownership.js';
+export * from './plural.js';
 export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';

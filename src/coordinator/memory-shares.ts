@@ -10,7 +10,7 @@
  *
  * During a hand-over, the targets' nodes also free memory for the second copy (docs/decisions/0115-changing-shards.md).
  */
-import { machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
+import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
 /** The fraction of the limit that is reserved for garbage and the index, on top of the items' charges. */
@@ -159,7 +159,7 @@ const ITEMS: Dimension = {
   useOf: ({ items }) => items,
   budgetOf: ({ budgetItems }) => budgetItems,
   queueOf: ({ queueBytes = 0, charge, items }) => (queueBytes === 0 ? 0 : (items * queueBytes) / charge),
-  describe: (items) => `${Math.round(items)} keys`,
+  describe: (items) => `${count(Math.round(items), 'key')}`,
   setting: 'memory.maxItems',
   floor: FLOOR_ITEMS,
   ceiling: Number.MAX_SAFE_INTEGER,

@@ -9,6 +9,7 @@
  *   | u32 count | (u32 node | u64 boot number | u64 sequence)…
  */
 import {
+  count,
   ByteReader,
   ByteWriter,
   describePlaced,
@@ -215,7 +216,7 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
   if (historyOf(after.metaGroup) !== historyOf(before.metaGroup))
     return add('cluster_recovered', 'the meta group was recovered from one copy; later changes may be lost');
   if (before.clusterId === '') {
-    const size = `${counted(nodes.length, 'node')} and ${counted(shards.length, 'shard')}`;
+    const size = `${count(nodes.length, 'node')} and ${count(shards.length, 'shard')}`;
     return add('cluster_created', `cluster ${clusterId} was created with ${size}`);
   }
   if (clusterVersion !== before.clusterVersion)
@@ -296,7 +297,7 @@ function addPlanEvents(before: MetaState, after: MetaState, add: AddEvent): void
     const name = `plan ${plan.id} (${plan.kind})`;
     if (former === undefined) {
       const why = plan.note === '' ? '' : `: ${plan.note}`;
-      const moves = plan.handOver === undefined ? ` with ${counted(plan.moves.length, 'move')}` : '';
+      const moves = plan.handOver === undefined ? ` with ${count(plan.moves.length, 'move')}` : '';
       add('plan_started', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
       continue;
     }
@@ -343,8 +344,4 @@ function describeMove({ group, add, drop, phase, note }: Move): string {
   if (add.length === 0) return `${name} removed its replica on ${nodes(drop)}`;
   if (drop.length === 0) return `${name} added a replica on ${nodes(add)}`;
   return `${name} moved from ${nodes(drop)} to ${nodes(add)}`;
-}
-
-function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }

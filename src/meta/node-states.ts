@@ -3,6 +3,7 @@
  * spare a node, and which cluster versions the nodes support.
  */
 import {
+  count,
   describeVersions,
   isInMemory,
   knowsVersion,
@@ -69,7 +70,7 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   const [own = id] = machinesOf(state, (other) => other.id === id);
   if (machines.has(own) || (others >= wanted && others > 0)) return null;
   return (
-    `without node ${id}, there would be ${others} nodes for ${wanted} replicas of each shard; ` +
+    `without node ${id}, there would be ${count(others, 'node')} for ${count(wanted, 'replica')} of each shard; ` +
     'start another node first, or lower the replicas setting'
   );
 }
@@ -81,8 +82,8 @@ export function refusalOfReplicas(state: MetaState, settings: MetaState['setting
   const nodes = machinesOf(state, (node) => node.state === 'up').size;
   if (nodes >= wanted) return null;
   if (state.nodes.filter((node) => node.state === 'up').length > nodes)
-    return `${wanted} replicas of each shard need ${wanted} machines, but only ${nodes} are up; start servers on more machines first`;
-  return `${wanted} replicas of each shard need ${wanted} nodes, but only ${nodes} are up; start more nodes first`;
+    return `${wanted} replicas of each shard need ${wanted} machines, but only ${count(nodes, 'is', 'are')} up; start servers on more machines first`;
+  return `${wanted} replicas of each shard need ${wanted} nodes, but only ${count(nodes, 'is', 'are')} up; start more nodes first`;
 }
 
 /** The distinct machines of these nodes. One server's processes count as one machine. */

@@ -370,7 +370,10 @@ async function begin({
     source: sourceWords,
   });
   if (former !== null)
-    onProgress({ kind: 'note', text: `resuming after ${former.shardsDone} of ${former.shardsTotal} shards` });
+    onProgress({
+      kind: 'note',
+      text: `resuming after ${former.shardsDone} of ${count(former.shardsTotal, 'shard')}`,
+    });
   else if (record.state.closesCluster) {
     // A client may have written since the first check.
     const keys = await countKeys(calls, record.state.id);

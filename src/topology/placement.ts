@@ -2,7 +2,7 @@
  * Decides which nodes hold each shard's replicas, and which replica should lead. The coordinator executes a plan with
  * one joint membership change per relocation.
  */
-import { assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
+import { count, assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
 import { buildRing, OpenRing, type Ring } from './ring.js';
 import { balance, shortestPath, transferAll, type NodeFilter, type TransferGraph } from './transfer-graph.js';
@@ -481,13 +481,15 @@ function placementProblems(
 ): readonly string[] {
   const problems: string[] = [];
   if (machines < replicas) {
-    const takers = machines < root.acceptingNodes ? 'machines' : 'nodes';
+    const taker = machines < root.acceptingNodes ? 'machine' : 'node';
     problems.push(
-      `each shard should have ${replicas} replicas, but only ${machines} ${takers} accept replicas`,
+      `each shard should have ${count(replicas, 'replica')}, but only ${count(machines, `${taker} accepts`, `${taker}s accept`)} replicas`,
     );
   }
-  for (const { id, count } of stuck) {
-    problems.push(`node ${id} is leaving, but no other node can take its replicas of ${count} shards`);
+  for (const { id, count: shards } of stuck) {
+    problems.push(
+      `node ${id} is leaving, but no other node can take its replicas of ${count(shards, 'shard')}`,
+    );
   }
   const domain = widestWithParts(root);
   if (domain.acceptingParts < Math.min(replicas, machines)) {
@@ -496,7 +498,7 @@ function placementProblems(
       .map(({ name }) => name);
     const shown = names.length > NAMES_MAX ? [...names.slice(0, NAMES_MAX), '…'] : names;
     problems.push(
-      `${replicas} replicas of each shard share ${domain.acceptingParts} failure domains (${shown.join(', ')})`,
+      `${replicas} replicas of each shard share ${count(domain.acceptingParts, 'failure domain')} (${shown.join(', ')})`,
     );
   }
   return problems;

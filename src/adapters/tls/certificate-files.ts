@@ -6,7 +6,7 @@ import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
-import { isError } from '../../base/index.js';
+import { count, isError } from '../../base/index.js';
 
 /** Each field is a path, PEM content (if it starts with `-----BEGIN`), or '' for none. */
 export interface CertificateFiles {
@@ -172,7 +172,7 @@ function checkTime(certificate: X509Certificate, name: string, nowMs: number, pr
   if (nowMs > toMs) {
     const days = Math.floor((nowMs - toMs) / DAY_MS);
     problems.push(
-      `${name} expired on ${certificate.validTo} (${days} days ago); get a new one from \`quorate cert\` or its original issuer`,
+      `${name} expired on ${certificate.validTo} (${count(days, 'day')} ago); get a new one from \`quorate cert\` or its original issuer`,
     );
   } else if (nowMs < Date.parse(certificate.validFrom)) {
     problems.push(`${name} is not valid before ${certificate.validFrom}; check this machine's clock`);

@@ -8,7 +8,14 @@
  */
 import type { Span } from '../../ports/index.js';
 import type { AuditEvent } from '../../access/index.js';
-import { ByteReader, ByteWriter, encodeUtf8, type ErrorReason, type MonoMs } from '../../base/index.js';
+import {
+  count,
+  ByteReader,
+  ByteWriter,
+  encodeUtf8,
+  type ErrorReason,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   OperationKind,
   PipelineRequestReader,
@@ -265,7 +272,12 @@ export class BatchCall implements ResultSink {
     }
     if (deps.slowLog.isSlow(durationMs)) {
       const name = this.method === 'BatchGet' ? 'batch_get' : 'batch_write';
-      deps.slowLog.onSlowOperation(name, encodeUtf8(`(${items.length} keys)`), durationMs, this.guard.login);
+      deps.slowLog.onSlowOperation(
+        name,
+        encodeUtf8(`(${count(items.length, 'key')})`),
+        durationMs,
+        this.guard.login,
+      );
     }
     const bytes = response.finish(0);
     deps.metrics.bytesOut.inc(bytes.length);

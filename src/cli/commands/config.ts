@@ -1,6 +1,7 @@
 /** `quorate config`: reads and changes cluster-wide settings at runtime, and validates a node's local settings. */
 import type { Command } from 'commander';
 
+import { count } from '../../operations/text.js';
 import type { ConfigRequest, ConfigResponse } from '../../ports/index.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
@@ -96,7 +97,9 @@ function lossOfReplicas(
   let loss: string | null = null;
   // Only the cluster knows the replica count that was passed to `init`, which may be lower than the current count.
   if (action === 'reset')
-    loss = isDefault ? null : `each shard goes from ${now} replicas back to the number set by \`init\``;
+    loss = isDefault
+      ? null
+      : `each shard goes from ${count(Number(now), 'replica')} back to the number set by \`init\``;
   else if (copies >= 1 && copies < Number(now))
     loss = `each shard keeps ${copies} of its ${now} replicas, and the rest are deleted`;
   return Promise.resolve(loss);

@@ -118,7 +118,9 @@ async function traceClient(
         }
         left -= commands.length;
         if (skipped > 0)
-          run.printNote(`quorate: node ${of.node} skipped ${skipped} commands because they arrived too fast`);
+          run.printNote(
+            `quorate: node ${of.node} skipped ${count(skipped, 'command')} because commands arrived too fast`,
+          );
       }
       if (left > 0) await Promise.race([deps.tty.sleep(FETCH_EVERY_MS), interrupt.fired]);
     }

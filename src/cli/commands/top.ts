@@ -252,7 +252,7 @@ function isSearching({ searchedKeys, totalKeys }: TopKeysResponse): boolean {
 }
 
 function searchText({ searchedKeys, totalKeys }: TopKeysResponse): string {
-  return `big keys: scanned ${searchedKeys} of ${totalKeys} keys`;
+  return `big keys: scanned ${searchedKeys} of ${count(totalKeys, 'key')}`;
 }
 
 function keyText({ key, isHidden, database }: HotKey | BigKey): string {

@@ -6,6 +6,7 @@
  * The batch still keeps its place in the call order, because `submitBefore` is called for each later operation.
  */
 import {
+  count,
   ByteWriter,
   QuorateError,
   recognizeInAllCopies,
@@ -287,7 +288,7 @@ export class BatchError<T = unknown> extends QuorateError {
   constructor(results: readonly ItemResult<T>[], first: QuorateError, failedCount: number, summary: string) {
     super(
       first.code,
-      `${failedCount} of ${results.length} items failed\n${summary}`,
+      `${failedCount} of ${count(results.length, 'item')} failed\n${summary}`,
       { failedCount, itemCount: results.length },
       { cause: first },
     );

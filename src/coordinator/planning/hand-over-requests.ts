@@ -3,6 +3,7 @@
  * which nodes get a new shard. Pure. The meta group validates the hand-over again when it starts it.
  */
 import {
+  count,
   containsSlots,
   hasSlot,
   hasSlots,
@@ -106,7 +107,7 @@ function planSplit(
   });
   const [wanted, found] = [replicasOfNewShard(state), handOvers[0]?.nodes.length ?? 0];
   if (found >= wanted) return { handOvers };
-  const message = `the new shard needs ${wanted} replicas, but only ${found} can be placed now; start the nodes that are down, or add a node`;
+  const message = `the new shard needs ${count(wanted, 'replica')}, but only ${found} can be placed now; start the nodes that are down, or add a node`;
   return { refusal: { code: 'REFUSED', message } };
 }
 
@@ -125,9 +126,8 @@ function machineOfNode({ profiles }: MetaState, node: NodeId): string | number {
 function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly NodeId[]): Refusal | null {
   const wanted = replicasOfNewShard(state);
   if (nodes.length !== wanted || new Set(nodes).size !== wanted)
-    return invalid(
-      `specify ${wanted} different node${wanted === 1 ? '' : 's'}, one for each replica of the new shard`,
-    ).refusal;
+    return invalid(`specify ${count(wanted, 'different node')}, one for each replica of the new shard`)
+      .refusal;
   for (const id of nodes) {
     const node = state.nodes.find((known) => known.id === id);
     if (node === undefined) return invalid(noSuchNode(state, id)).refusal;

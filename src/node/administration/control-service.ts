@@ -2,7 +2,7 @@
  * Handles control calls in every node state: opening the data directory, waiting for a cluster, and running as a
  * cluster member.
  */
-import { correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/index.js';
+import { count, correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/index.js';
 import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
@@ -145,7 +145,7 @@ function init(node: ControlledNode, request: Request<'init'>, reply: Answered<'i
   const { clusterNode, uninitializedNode } = node;
   if (clusterNode !== null) {
     const { clusterId, nodes } = clusterNode.view.state;
-    const message = `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`;
+    const message = `this node is already a member of cluster ${clusterId} (${count(nodes.length, 'node')})`;
     reply({ code: 'ALREADY_INITIALIZED', message }, null);
   } else if (uninitializedNode !== null) uninitializedNode.onInit(request, reply);
   else reply(STARTING, null);

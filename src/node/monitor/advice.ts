@@ -3,6 +3,7 @@
  * fewer than `READS_MIN` reads, or for gains too small to notice.
  */
 import {
+  count,
   decodeUtf8,
   describeLink,
   EMPTY_BYTES,
@@ -263,8 +264,8 @@ function mostEvicted(facts: Facts): Advice[] {
   return mostBy(evicted, (row) => row.evictedBytes).map((row) => {
     const { evictedKeys, evictedBytes, evictedMisses } = row;
     const what =
-      `about ${evictedKeys} keys (${sizeText(evictedBytes)}) were evicted in the last ${timeText(windowMs)}, ` +
-      `which is ${percent(evictedBytes, allBytes)} of all evicted data. This caused about ${evictedMisses} misses`;
+      `about ${count(evictedKeys, 'key')} (${sizeText(evictedBytes)}) ${evictedKeys === 1 ? 'was' : 'were'} evicted in the last ${timeText(windowMs)}, ` +
+      `which is ${percent(evictedBytes, allBytes)} of all evicted data. This caused about ${count(evictedMisses, 'miss', 'misses')}`;
     return aboutPrefix('prefix_evicted', row, what, ...keepFromEviction(row, facts));
   });
 }

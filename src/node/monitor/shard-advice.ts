@@ -55,7 +55,7 @@ function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }:
   }
   const isUsed = bytes >= splitBytes * SPREAD_BYTES_RATIO || load >= splitLoad * SPREAD_LOAD_RATIO;
   if (slotCountOf(usage) < SLOT_COUNT || nodes.length <= replicas || !isUsed) return [];
-  const what = `it is the only shard, so only ${replicas} of the ${nodes.length} nodes hold data`;
+  const what = `it is the only shard, so only ${replicas} of the ${nodes.length} nodes ${replicas === 1 ? 'holds' : 'hold'} data`;
   const parts = Math.min(SPLIT_PARTS_MAX, Math.ceil(nodes.length / replicas));
   return [advice('one_shard', subject, what, 'split it to use all nodes', `${split} --into ${parts}`)];
 }

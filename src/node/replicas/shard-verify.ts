@@ -10,7 +10,14 @@
  * The hash that most replicas have is assumed to be correct. A mark changes nothing, so it is safe to append another
  * one if the leader changes or a replica no longer knows its hash at the index.
  */
-import { ByteReader, ByteWriter, META_GROUP, reasonFromNumber, type GroupId } from '../../base/index.js';
+import {
+  count,
+  ByteReader,
+  ByteWriter,
+  META_GROUP,
+  reasonFromNumber,
+  type GroupId,
+} from '../../base/index.js';
 import type { CommandSink, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { encodeMark, Tag } from '../../kv/index.js';
@@ -317,7 +324,7 @@ class StateAudits {
       if (!rehash.step()) return done(null);
       if (clock.monoMs() >= endMs) break;
     }
-    if (clock.monoMs() >= untilMs) return done(`timed out after hashing ${rehash.items} items`);
+    if (clock.monoMs() >= untilMs) return done(`timed out after hashing ${count(rehash.items, 'item')}`);
     const isSlow = request.mode === 'slow' && rehash.garbageShare < GARBAGE_SHARE_MAX;
     const pauseMs = isSlow ? SLOW_PAUSE_MS * this.running.slow : PAUSE_MS;
     timers.after(pauseMs, () => this.slice(rehash, request, untilMs, done));

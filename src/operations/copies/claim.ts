@@ -2,6 +2,7 @@
  * A command's claim on the cluster that it copies data into. The claim decides whether the copy is allowed, makes the
  * cluster read-only for everyone else, and detects when it has been revoked (docs/decisions/0058-import-and-follow.md).
  */
+import { count } from '../text.js';
 import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
@@ -142,7 +143,7 @@ export class Claim {
   /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
   async checkWritten(tally: Tally): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
-    const doubt = `${lost} of ${checked} keys that were read back are missing or incomplete; check the cluster's memory, eviction policy and rules`;
+    const doubt = `${lost} of ${count(checked, 'key that was', 'keys that were')} read back ${lost === 1 ? 'is' : 'are'} missing or incomplete; check the cluster's memory, eviction policy and rules`;
     tally.setWarning('lost keys', lost === 0 ? null : doubt);
   }
 

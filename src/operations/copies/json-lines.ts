@@ -11,6 +11,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 
+import { count } from '../text.js';
 import {
   ELEMENT_STRINGS_MAX,
   elementsOfPiece,
@@ -129,7 +130,7 @@ export class ExportReader {
     const states: KeyState[] = [];
     this.readLine(Buffer.concat(this.partial), states);
     if ((this.hasHead && !this.hasEnd) || this.open !== null)
-      throw new MalformedExport(`it is truncated after ${this.keys} keys`);
+      throw new MalformedExport(`it is truncated after ${count(this.keys, 'key')}`);
     return states;
   }
 
@@ -161,7 +162,9 @@ export class ExportReader {
 
   private readEnd({ end, keys, crc64 }: Record<string, unknown>): void {
     if (end !== true || keys !== this.keys)
-      this.refuse(`reports ${JSON.stringify(keys)} keys, but there are ${this.keys}`);
+      this.refuse(
+        `reports a key count of ${JSON.stringify(keys)}, but the export has ${count(this.keys, 'key')}`,
+      );
     if (crc64 !== this.crc.toString()) this.refuse("has a checksum that doesn't match the previous lines");
     this.hasEnd = true;
   }

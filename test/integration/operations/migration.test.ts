@@ -200,7 +200,7 @@ describe('files', () => {
     importing.process.stdin?.end();
     expect(await importing.ended).toMatchObject({
       code: 1,
-      out: has('keys that were read back are missing'),
+      out: has('1 of 2 keys that were read back is missing'),
     });
     expect((await run('rules remove dropped:* --yes')).code).toBe(0);
   });

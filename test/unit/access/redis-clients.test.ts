@@ -261,7 +261,7 @@ describe('quotas', () => {
   it('a connection beyond the limit gets in when another one has gone', () => {
     const server = new Server();
     const [first, second] = [server.app('role=reader connections=1'), server.connect()];
-    expect(server.say(second, 'AUTH app secret')).toMatch(/^-TRYAGAIN .*1 connections/);
+    expect(server.say(second, 'AUTH app secret')).toMatch(/^-TRYAGAIN .*1 connection\b/);
     first.handler?.onClose();
     expect(server.say(second, 'AUTH app secret')).toBe(OK);
   });

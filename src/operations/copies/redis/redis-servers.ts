@@ -2,6 +2,7 @@
  * The servers that hold the source's keys: a single server, or the primaries of a Redis Cluster. Lists their keys, and
  * reads each key from the server that owns it.
  */
+import { count } from '../../text.js';
 import { QuorateError } from '../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
 import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
@@ -357,5 +358,7 @@ function doubtOf(seen: number, before: Census, after: Census): string | null {
   // Each change during the scan can account for one missing key. A counter that was reset can account for any number.
   const growth = after.changes.map((now, i) => now - (before.changes[i] ?? 0));
   const explained = growth.reduce((sum, grown) => sum + (grown < 0 ? Infinity : grown), before.hidden);
-  return seen + explained >= counted ? null : `SCAN returned ${seen} keys, but DBSIZE reports ${counted}`;
+  return seen + explained >= counted
+    ? null
+    : `SCAN returned ${count(seen, 'key')}, but DBSIZE reports ${counted}`;
 }

@@ -2,6 +2,7 @@
  * The LATENCY command, which reports recorded latency spikes (api/resp/statistics.ts) and each command's latency
  * histogram.
  */
+import { count } from '../../../../base/index.js';
 import {
   Outcome,
   textOf,
@@ -89,7 +90,7 @@ function runDoctor(c: CommandContext): void {
   if (all.length > 0) {
     const found = all.map(({ event, samples, msMax }) => {
       const average = Math.round(samples.reduce((sum, { ms }) => sum + ms, 0) / samples.length);
-      return `${event}: ${samples.length} latency spikes, average ${average} ms, maximum ${msMax} ms.\n`;
+      return `${event}: ${count(samples.length, 'latency spike')}, average ${average} ms, maximum ${msMax} ms.\n`;
     });
     text = found.join('') + ADVICE;
   }
@@ -116,9 +117,9 @@ function runHistogram(c: CommandContext): void {
     writeInt(w, figures.calls);
     writeBulkText(w, 'histogram_usec');
     writeMap(w, version, rows.length);
-    for (const [bound, count] of rows) {
+    for (const [bound, calls] of rows) {
       writeInt(w, bound);
-      writeInt(w, count);
+      writeInt(w, calls);
     }
   }
   c.endReply(Outcome.ok);
@@ -128,9 +129,9 @@ function runHistogram(c: CommandContext): void {
 function histogramOf({ counts }: CommandStats): (readonly [bound: number, count: number])[] {
   const rows: [number, number][] = [];
   let sum = 0;
-  for (const [at, count] of counts.entries()) {
-    sum += count;
-    if (count > 0) rows.push([BOUNDS_MICROS[at] ?? BEYOND_MICROS, sum]);
+  for (const [at, calls] of counts.entries()) {
+    sum += calls;
+    if (calls > 0) rows.push([BOUNDS_MICROS[at] ?? BEYOND_MICROS, sum]);
   }
   return rows;
 }
@@ -144,19 +145,17 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'reset', run: runReset },
   helpSubcommand('latency', [
     'DOCTOR',
-    '    Return a human readable latency analysis report.',
+    "    Summarize this node's latency spikes, and suggest what to check.",
     'GRAPH <event>',
-    '    Return an ASCII latency graph for the <event> class.',
+    "    Draw an event's recent spikes as a text bar chart.",
     'HISTORY <event>',
-    '    Return time-latency samples for the <event> class.',
+    "    List an event's spikes, each with its Unix time and its duration in milliseconds.",
     'LATEST',
-    '    Return the latest latency samples for all events.',
+    "    Get each event's most recent spike and its longest duration.",
     'RESET [<event> ...]',
-    '    Reset latency data of one or more <event> classes.',
-    '    (default: reset all data for all event classes)',
+    '    Delete the recorded spikes of these events (default: all).',
     'HISTOGRAM [COMMAND ...]',
-    '    Return a cumulative distribution of latencies in the format of a histogram for the specified command names.',
-    '    If no commands are specified then all histograms are replied.',
+    '    Get cumulative call counts by duration, in microseconds, for these commands (default: all).',
   ]),
 ];
 
