@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 
+import { withoutHelpDescriptions } from '../support/clients/help-replies.js';
 import type { Command } from './raw-client.js';
 import { elementsOf } from './raw-client.js';
 
@@ -44,6 +45,8 @@ const COMPARISONS = {
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'unless both fail in a script': ({ redis, quorate }: Exchange) =>
     isError(redis) && quorate.includes('with BLOCK option from scripts'),
+  'ignoring the descriptions': ({ redis, quorate }: Exchange) =>
+    withoutHelpDescriptions(redis) === withoutHelpDescriptions(quorate),
   'errors only': bothSucceed,
   'ignoring the error text': ({ redis, quorate }: Exchange) => isError(redis) && isError(quorate),
   'until they differ': bothSucceed,

@@ -213,7 +213,7 @@ export interface Subcommand {
 /** Builds the HELP subcommand. `lines` describe the other subcommands. */
 export function helpSubcommand(command: string, lines: readonly string[]): Subcommand {
   const title = `${command.toUpperCase()} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:`;
-  const all = [title, ...lines, 'HELP', '    Prints this help.'];
+  const all = [title, ...lines, 'HELP', '    Show this list of subcommands.'];
   return {
     name: 'help',
     run: (c) => {

@@ -326,19 +326,15 @@ function runMemoryUsage(c: CommandContext): void {
 const OBJECT_HELP = [
   'OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:',
   'ENCODING <key>',
-  '    Return the kind of internal representation used in order to store the value',
-  '    associated with a <key>.',
+  '    Get the name of the Redis encoding that is closest to how the value is stored.',
   'FREQ <key>',
-  '    Return the access frequency index of the <key>. The returned integer is',
-  '    proportional to the logarithm of the recent access frequency of the key.',
+  '    Get a counter from 0 to 15 that shows how often the key is used. Requires the lfu eviction policy.',
   'IDLETIME <key>',
-  '    Return the idle time of the <key>, that is the approximated number of',
-  '    seconds elapsed since the last access to the key.',
+  '    Not available, because Quorate does not record when a key was last used.',
   'REFCOUNT <key>',
-  '    Return the number of references of the value associated with the specified',
-  '    <key>.',
+  '    Always 1 for an existing key, because keys never share a value.',
   'HELP',
-  '    Prints this help.',
+  '    Show this list of subcommands.',
 ];
 
 // Definitions.

@@ -311,10 +311,10 @@ export const STREAM_INFO_COMMANDS: readonly CommandDefinition[] = [
   },
   helpOf(372, 'xinfo', [
     'CONSUMERS <key> <groupname>',
-    '    Show consumers of <groupname>.',
+    "    List a group's consumers, with their pending entry counts and idle times.",
     'GROUPS <key>',
-    '    Show the stream consumer groups.',
+    "    List a stream's consumer groups, with their read positions and lag.",
     'STREAM <key> [FULL [COUNT <count>]',
-    '    Show information about the stream.',
+    '    Describe a stream. FULL also lists its entries, groups and consumers.',
   ]),
 ];

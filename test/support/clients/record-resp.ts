@@ -11,6 +11,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { multibulk } from '../../unit/api/resp/resp-harness.js';
 import { unescapeText, words } from '../../unit/api/resp/recordings.js';
+import { withoutHelpDescriptions } from './help-replies.js';
 
 /** A reply may arrive in pieces. It is considered complete after this much silence. */
 const SILENCE_MS = 40;
@@ -85,7 +86,7 @@ async function record(address: string, path: string): Promise<void> {
     const raw = line.startsWith('>> ');
     const request = raw ? unescapeText(line.slice(3)) : multibulk(...words(line.slice(2)));
     const { reply, closed } = await conversation.ask(request);
-    out.push(`< ${escapeText(reply.replace(`id\r\n${id}`, 'id\r\n:{id}\r\n'))}`);
+    out.push(`< ${escapeText(withoutHelpDescriptions(reply).replace(`id\r\n${id}`, 'id\r\n:{id}\r\n'))}`);
     if (closed) out.push('closed');
   }
   conversation?.close();

@@ -222,18 +222,17 @@ function runPatternCount(c: CommandContext): void {
 const HELP = [
   'PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:',
   'CHANNELS [<pattern>]',
-  "    Return the currently active channels matching a <pattern> (default: '*').",
+  '    List the channels that have subscribers. A glob pattern filters the list.',
   'NUMPAT',
-  '    Return number of subscriptions to patterns.',
+  '    Count the patterns that clients are subscribed to.',
   'NUMSUB [<channel> ...]',
-  '    Return the number of subscribers for the specified channels, excluding',
-  '    pattern subscriptions(default: no channels).',
+  "    Count each channel's subscribers. Clients that used PSUBSCRIBE are not counted.",
   'SHARDCHANNELS [<pattern>]',
-  "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+  '    List the shard channels that have subscribers. A glob pattern filters the list.',
   'SHARDNUMSUB [<shardchannel> ...]',
-  '    Return the number of subscribers for the specified shard level channel(s)',
+  "    Count each shard channel's subscribers.",
   'HELP',
-  '    Prints this help.',
+  '    Show this list of subcommands.',
 ];
 
 function runHelp(c: CommandContext): void {

@@ -173,15 +173,15 @@ function runFlush(c: CommandContext): void {
 const HELP = [
   'SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:',
   'EXISTS <sha1> [<sha1> ...]',
-  '    Return information about the existence of the scripts in the script cache.',
+  '    Check which of these scripts are loaded. The reply has 1 or 0 for each digest.',
   'FLUSH [ASYNC|SYNC]',
-  '    Flush the Lua scripts cache of all nodes.',
+  '    Remove the loaded scripts from all nodes.',
   'KILL',
-  '    Kill the currently executing Lua script.',
+  '    Always replies NOTBUSY, because a script stops by itself when it exceeds its budget.',
   'LOAD <script>',
-  '    Load a script into the scripts cache without executing it.',
+  '    Store a script for EVALSHA, and get its SHA-1 digest.',
   'HELP',
-  '    Print this help.',
+  '    Show this list of subcommands.',
 ];
 
 function runHelp(c: CommandContext): void {

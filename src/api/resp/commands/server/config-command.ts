@@ -146,13 +146,13 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'rewrite', run: (c) => c.replyError('ERR The server is running without a config file') },
   helpSubcommand('config', [
     'GET <pattern>',
-    '    Return parameters matching the glob-like <pattern> and their values.',
+    '    Get the settings whose names match a glob pattern.',
     'SET <directive> <value>',
-    '    Set the configuration <directive> to <value>.',
+    '    Change a setting.',
     'RESETSTAT',
-    '    Reset statistics reported by the INFO command.',
+    "    Clear this node's command statistics.",
     'REWRITE',
-    '    Rewrite the configuration file.',
+    '    Always fails, because Quorate has no redis.conf file to update.',
   ]),
 ];
 

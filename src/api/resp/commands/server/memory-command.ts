@@ -103,16 +103,15 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'stats', run: runStats },
   helpSubcommand('memory', [
     'DOCTOR',
-    '    Return memory problems reports.',
+    "    Show how much memory this node uses, and the cluster's recommendations.",
     'MALLOC-STATS',
-    '    Return internal statistics report from the memory allocator.',
+    '    Accepted, but Quorate has no allocator statistics.',
     'PURGE',
-    '    Attempt to purge dirty pages for reclamation by the allocator.',
+    '    Accepted, but has no effect.',
     'STATS',
-    '    Return information about the memory usage of the server.',
+    "    Get a breakdown of this node's memory usage.",
     'USAGE <key> [SAMPLES <count>]',
-    '    Return memory in bytes used by <key> and its value. Nested values are',
-    '    sampled up to <count> times (default: 5, 0 means sample all).',
+    '    Get the number of bytes that a key counts toward the memory limit. SAMPLES has no effect.',
   ]),
 ];
 

@@ -131,7 +131,10 @@ function runListModules(c: CommandContext): void {
 
 const MODULE_SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'list', run: runListModules },
-  helpSubcommand('module', ['LIST', '    Return a list of loaded modules.']),
+  helpSubcommand('module', [
+    'LIST',
+    '    Always replies with an empty list, because Quorate has no modules.',
+  ]),
 ];
 
 function runLolwut(c: CommandContext): void {

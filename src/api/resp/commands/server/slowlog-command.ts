@@ -87,14 +87,13 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'reset', run: runReset },
   helpSubcommand('slowlog', [
     'GET [<count>]',
-    '    Return top <count> entries from the slowlog (default: 10, -1 mean all).',
-    '    Entries are made of:',
-    '    id, timestamp, time in microseconds, arguments array, client IP and port,',
-    '    client name',
+    "    List this node's most recent slow commands: 10 by default, or all if <count> is -1.",
+    "    Each entry has an ID, a Unix time, a duration in microseconds, the command's arguments,",
+    "    and the client's address and name. Add CLUSTER after <count> to include all nodes.",
     'LEN',
-    '    Return the length of the slowlog.',
+    "    Count the entries in this node's slow log.",
     'RESET',
-    '    Reset the slowlog.',
+    "    Delete all entries from this node's slow log.",
   ]),
 ];
 

@@ -200,7 +200,7 @@ describe('HELP', () => {
       const harness = new RespHarness();
       const text = harness.ask(harness.connect(), `${command} HELP\r\n`);
       expect(text).toContain(`+${command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:\r\n`);
-      expect(text.endsWith('+HELP\r\n+    Prints this help.\r\n')).toBe(true);
+      expect(text.endsWith('+HELP\r\n+    Show this list of subcommands.\r\n')).toBe(true);
     },
   );
 });
