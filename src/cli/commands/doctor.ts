@@ -5,13 +5,14 @@ import { examineCluster, factSourcesOf, type Finding } from '../../operations/do
 import { count } from '../../operations/text.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { EXIT } from '../runtime/exit-codes.js';
+import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
 Queries the coordinator and each node's status and metrics. It doesn't change anything.
 Notices include advice based on the last 15 minutes: how much more memory would help, which prefix has the most misses,
-which TTLs are too short, what is being evicted, and when a disk will be full.
-Exit codes: 0 no problems found, though there may be notices; 1 problems found.`;
+which TTLs are too short, what is being evicted, and when a disk will be full.`;
+const EXITS = `Exit codes: 0 no problems found, though there may be notices; 1 problems found;
+${OTHER_EXITS_HELP}`;
 
 export function define(doctor: Command, { cluster }: CommandSetup): void {
   cluster
@@ -21,6 +22,7 @@ export function define(doctor: Command, { cluster }: CommandSetup): void {
         "quorate doctor --json | jq -r '.findings[].what'   # for monitoring; the exit code is 0 if the cluster is healthy",
       ],
       watches: true,
+      exitHelp: EXITS,
     })
     .addHelpText('after', HELP);
 }

@@ -7,7 +7,7 @@ import { describeNodes, describeStatus, wholeStatus } from '../output/cluster-te
 import { idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { EXIT } from '../runtime/exit-codes.js';
+import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
 import { requestPlan } from '../runtime/plans.js';
 
 const HELP = `
@@ -15,6 +15,8 @@ To add a node, start it with --join, and with a join token if it needs one (\`qu
 To take a node out of service, \`drain\` it. That moves its leaders and replicas to other nodes, while it keeps forwarding
 requests. \`remove\` drains the node and then removes it from the cluster. A removed node can't rejoin with the same data
 directory.`;
+const CAN_STOP_EXITS = `Exit codes: 0 every shard keeps its quorum without the node; 1 at least one shard would lose it;
+${OTHER_EXITS_HELP}`;
 
 export function define(node: Command, { cluster }: CommandSetup): void {
   node.addHelpText('after', HELP);
@@ -38,12 +40,9 @@ export function define(node: Command, { cluster }: CommandSetup): void {
   cluster
     .define(node.command('can-stop').description('check that a node can stop without an outage'), canStop, {
       examples: ['quorate node can-stop 3 && kill -TERM PID'],
+      exitHelp: CAN_STOP_EXITS,
     })
-    .argument('<NODE>', "the node's id", idNumber)
-    .addHelpText(
-      'after',
-      '\nExit codes: 0 every shard keeps its quorum without the node; 1 at least one shard would lose it.',
-    );
+    .argument('<NODE>', "the node's id", idNumber);
   const defineAdmission = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
     cluster
       .define(

@@ -5,7 +5,7 @@ import { QuorateError } from '../../base/errors/index.js';
 import { unlessInterrupted } from '../../operations/cluster.js';
 import { shardsWithSlots } from '../../operations/health.js';
 import { parseStatus } from '../../operations/node-status.js';
-import { rangesText } from '../../operations/text.js';
+import { count, rangesText } from '../../operations/text.js';
 import type {
   CheckpointResponse,
   CheckpointRow,
@@ -18,7 +18,7 @@ import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { ClusterCommands, CommandSetup } from '../runtime/command-setup.js';
-import { EXIT } from '../runtime/exit-codes.js';
+import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
 import { requestPlan } from '../runtime/plans.js';
 import { ShardProgress } from '../runtime/progress.js';
 import { defineHandOvers } from './hand-overs.js';
@@ -187,9 +187,9 @@ and rehashes all its items from memory in the background. Each replica gets one 
   equal        its state matches the majority's, and its memory is intact
   differs      its state differs from the majority's
   corrupt      its memory is corrupt: it no longer contains what was written
-  unreachable  it didn't respond in time, so its state is unknown
-Exit codes: 0 every replica is equal; 1 a replica differs or is corrupt, or a shard couldn't be checked; 5 all replicas
-that responded are equal, but some didn't respond.`;
+  unreachable  it didn't respond in time, so its state is unknown`;
+const VERIFY_EXITS = `Exit codes: 0 every replica is equal; 1 a replica differs or is corrupt, or a shard couldn't be checked;
+2 usage error; 3 rejected; 4 timed out; 5 the cluster is unreachable, or some replicas didn't respond and the rest are equal.`;
 
 /** `quorate shard verify`: checks that a shard's replicas have the same state and that their memory is intact. */
 function defineVerify(verify: Command, cluster: ClusterCommands): void {
@@ -222,7 +222,11 @@ function defineVerify(verify: Command, cluster: ClusterCommands): void {
         if (isGood) return EXIT.done;
         return isAsked && !answers.some(isUnequal) ? EXIT.unreachable : EXIT.failed;
       },
-      { ...EACH_SHARD, examples: ['quorate shard verify 5', 'quorate shard verify all --json'] },
+      {
+        ...EACH_SHARD,
+        examples: ['quorate shard verify 5', 'quorate shard verify all --json'],
+        exitHelp: VERIFY_EXITS,
+      },
     )
     .argument('[SHARD]', "the shard's id, or all", shardOrAll, 'all')
     .addHelpText('after', VERIFY_HELP);
@@ -301,8 +305,9 @@ second-newest checkpoint can be deleted. Outcomes:
   current      the latest checkpoint was already up to date
   empty        the replica has never applied anything, so there is nothing to write
   refused      the replica can't write a checkpoint; the last column shows why
-  unreachable  the replica didn't respond in time; it may still be writing
-Exit codes: 0 success; 1 at least one replica refused or was unreachable.`;
+  unreachable  the replica didn't respond in time; it may still be writing`;
+const CHECKPOINT_EXITS = `Exit codes: 0 success; 1 at least one replica refused or was unreachable;
+${OTHER_EXITS_HELP}`;
 
 /** `quorate shard checkpoint`: makes every replica of a shard write its state to disk now. */
 function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
@@ -334,6 +339,7 @@ function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
       {
         ...EACH_SHARD,
         examples: ['quorate shard checkpoint all  # before stopping all nodes, so that they restart faster'],
+        exitHelp: CHECKPOINT_EXITS,
       },
     )
     .argument('<SHARD>', "the shard's id, or all", shardOrAll)
@@ -365,7 +371,7 @@ function describeCheckpoints({ group, replicas }: CheckpointResponse): string[] 
   ]);
   const header = ['replica', 'node', 'role', 'checkpoint', 'index', 'bytes', 'took', ''];
   return [
-    `shard ${group}: ${good} of ${replicas.length} replicas`,
+    `shard ${group}: ${good} of ${count(replicas.length, 'replica')}`,
     ...indent(alignColumns([header, ...rows])),
   ];
 }

@@ -32,6 +32,8 @@ export interface CommandTraits {
   readonly timeoutHelp?: string;
   /** The command is read-only and accepts `--watch`. */
   readonly watches?: boolean;
+  /** Replaces the general list of exit codes in the help. */
+  readonly exitHelp?: string;
   /** The command asks for confirmation. */
   readonly asks?: boolean;
   /**
@@ -76,7 +78,7 @@ export class ClusterCommands {
       )
       .option('--json', 'print as JSON')
       .addOption(new Option('--yes', 'skip the confirmation prompt').hideHelp(asks !== true))
-      .addHelpText('afterAll', `\n${EXIT_HELP}`)
+      .addHelpText('afterAll', `\n${traits.exitHelp ?? EXIT_HELP}`)
       .action(async (...given: unknown[]) => {
         const { runOnCluster } = await import('./command-run.js');
         const words = given.slice(0, -1) as A;

@@ -65,7 +65,7 @@ it("every command's help starts with examples that use existing commands and fla
   for (const { path } of leaves) {
     const help = (await runCommand([...path, '--help'], noCluster)).out;
     expect(help).toMatch(/^Examples:\n {2}(quorate|source) /);
-    expect(help).toContain('\nExit codes: ');
+    expect(help.match(/^Exit codes: /gm), path.join(' ')).toHaveLength(1);
   }
   const examples = (command: Command): readonly string[] =>
     command.commands.length === 0 ? examplesOf(command) : command.commands.flatMap(examples);
