@@ -400,9 +400,12 @@ class QuorateNode implements Node {
     if (refusal !== null) {
       if (settings.single && settings.join.length === 0)
         return done(new QuorateError('REFUSED', `this node can't create a cluster: ${refusal}`));
-      ports.logger.error("the log lost batches; looking for this node's cluster at the --join addresses", {
-        join: settings.join,
-      });
+      ports.logger.error(
+        "part of the log is corrupt or missing; looking for this node's cluster at the --join addresses",
+        {
+          join: settings.join,
+        },
+      );
     }
     this.uninitializedNode = new UninitializedNode({
       self: this.self,

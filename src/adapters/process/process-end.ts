@@ -25,6 +25,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
 const DENIED: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
 const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT', 'LOG_UNUSABLE', 'CORRUPT_NODE_RECORD']);
 const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL']);
+const NO_SPACE: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'DISK_FULL']);
 const DISK_PROBLEMS: ReadonlySet<string> = new Set([
   'ENOSPC',
   'EIO',
@@ -65,7 +66,7 @@ function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
 /** What the operator can do. This goes in the log's last line. */
 const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   port_in_use: 'stop the process that is listening there, or give this node a different address',
-  disk: 'free up disk space or replace the disk, then restart the node; see docs/operations/troubleshooting.md#disk-full',
+  disk: 'check the disk and replace it if it is faulty, then restart the node; see docs/operations/troubleshooting.md#disk-failure',
   refused:
     'check which node this data directory belongs to; a new node needs an empty directory (--data DIR)',
   internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',
@@ -83,6 +84,8 @@ function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (hasCode(cause, new Set(['DIRECTORY_GONE'])))
     return 'restore the data directory and restart the node; with an empty directory, it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;
+  if (hasCode(cause, NO_SPACE))
+    return 'free up disk space, then restart the node; see docs/operations/troubleshooting.md#disk-full';
   return NEXT[reason];
 }
 

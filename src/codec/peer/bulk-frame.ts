@@ -47,8 +47,8 @@ const Kind = { offer: 1, resume: 2, chunk: 3, ack: 4, done: 5 } as const;
  * exact text, so these strings are part of the wire protocol.
  */
 export const BUSY_REASONS = {
-  verifying: 'the snapshot before it is being verified',
-  tooMany: 'too many snapshots at once',
+  verifying: 'the receiver is still verifying an earlier snapshot of this group',
+  tooMany: 'the receiver has too many snapshot transfers in progress',
 } as const;
 
 export type BulkFrame =

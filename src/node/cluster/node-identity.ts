@@ -143,7 +143,7 @@ export function identityOf({
 /** Returns the reason this node must not create a cluster, or null if it may. */
 export function refusalToBootstrap({ hasLostBatches }: Pick<LogStore, 'hasLostBatches'>): string | null {
   return hasLostBatches
-    ? 'its log lost batches, so it may already belong to a cluster, and can only rejoin that cluster. ' +
-        'To create a new cluster, start it with an empty data directory'
+    ? "part of the node's log is corrupt or missing, and that part may have recorded its membership in a cluster. " +
+        'Use --join to rejoin that cluster. To create a new cluster instead, start the node with an empty data directory'
     : null;
 }

@@ -173,8 +173,9 @@ export class UninitializedNode {
         const isGiven = this.deps.join.includes(address);
         this.waitingAt.delete(address);
         if (response === null) {
-          const reason = failure?.message ?? `${address}: no response`;
-          if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
+          const reason = failure?.message ?? 'no response';
+          const problem = reason.startsWith(address) ? reason : `${address}: ${reason}`;
+          if (isGiven) this.deps.problems.note(address, `--join ${problem}`);
           return;
         }
         if (isInMemory(response.clusterId || response.self.instanceId) !== this.isInMemory) {

@@ -154,5 +154,5 @@ test('E169 a node whose log lost batches does not create a cluster, because it m
   world.run(1_000);
   cluster.call(machine, 'init', request, (failure) => void refusals.push(failure?.message ?? 'founded'));
   world.run(1_000);
-  expect(refusals).toEqual([expect.stringContaining('start it with an empty data directory')]);
+  expect(refusals).toEqual([expect.stringContaining('start the node with an empty data directory')]);
 });

@@ -103,19 +103,23 @@ describe('afterEvent', () => {
   });
 });
 
-it("a fatal error is logged with the next step, and exits with its reason's code", () => {
+it.each([
+  ['ENOSPC', /^free up disk space.*#disk-full$/],
+  ['EDQUOT', /^free up disk space.*#disk-full$/],
+  ['EIO', /^check the disk.*#disk-failure$/],
+])("a fatal %s is logged with the next step, and exits with its reason's code", (code, advice) => {
   const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
   const error = vi.fn();
   createFatal({ debug: vi.fn(), info: vi.fn(), warn: vi.fn(), error, child: vi.fn() })(
     'disk',
-    'no room',
-    new Error('ENOSPC'),
+    'failed to write',
+    new Error('wrapped', { cause: Object.assign(new Error(code), { code }) }),
   );
   exit.mockRestore();
-  const next = expect.stringContaining('free up disk space') as string;
+  const next = expect.stringMatching(advice) as string;
   expect(error).toHaveBeenCalledWith(
     'fatal',
-    expect.objectContaining({ message: 'no room', next, exitCode: 74 }),
+    expect.objectContaining({ message: 'failed to write', next, exitCode: 74 }),
   );
 });
 
