@@ -32,18 +32,18 @@ const LOG_LINES_SHOWN = 40;
 const PROGRESS_MS = 10_000;
 
 const HELP = `npm run sim -- [options]
-  --seed N          of the first run; run i has seed N + i (default: random, printed)
-  --runs K          how many runs (default 1)
-  --minutes N       instead of --runs: go on until the time is over, with a line every ten seconds
-  --steps M         operations acknowledged before the faults of a run end (default ${STEPS_DEFAULT}, at least 200)
-  --kinds LIST      only these kinds of fault: ${FAULT_KINDS.join(' ')}
-  --hand-overs KIND runs that are full of hand-overs: ${Object.keys(HAND_OVER_RUNS).join(' ')}
-  --transactions KIND  runs that are full of transactions across shards: ${Object.keys(TRANSACTION_RUNS).join(' ')}
-  --faults LIST     of the faults that a seed plans only these numbers
-  --shrink SECONDS  how long to look for the few faults that a failure takes (default ${SHRINK_SECONDS_DEFAULT}, 0: not at all)
-  --break RULE      plant a bug on purpose: ${[...BREAK_RULES, ...KV_BUGS, ...CLIENT_BUGS].join(' ')}
-  --history FILE    write the history of the last run
-  --verbose         print log lines as they come
+  --seed N          seed of the first run; run i has seed N + i (default: random, printed)
+  --runs K          number of runs (default 1)
+  --minutes N       run for this long instead of --runs, and print progress every ten seconds
+  --steps M         operations to acknowledge before a run's faults end (default ${STEPS_DEFAULT}, at least 200)
+  --kinds LIST      inject only these fault kinds: ${FAULT_KINDS.join(' ')}
+  --hand-overs KIND runs with many hand-overs: ${Object.keys(HAND_OVER_RUNS).join(' ')}
+  --transactions KIND  runs with many cross-shard transactions: ${Object.keys(TRANSACTION_RUNS).join(' ')}
+  --faults LIST     inject only the planned faults with these numbers
+  --shrink SECONDS  time limit for finding a failure's minimal set of faults (default ${SHRINK_SECONDS_DEFAULT}, 0 disables it)
+  --break RULE      plant a bug: ${[...BREAK_RULES, ...KV_BUGS, ...CLIENT_BUGS].join(' ')}
+  --history FILE    write the last run's history
+  --verbose         print log lines as they are written
   --help`;
 
 interface Options {
@@ -160,11 +160,11 @@ function explain(report: RunReport, options: Options, wallMs: number): void {
   console.log(`  faults: ${report.faults.map(describeFault).join(', ')}`);
   console.log(`  found by ${report.checker}: ${report.failure ?? ''}`);
   console.log(`repeat: ${repeatLine(report.seed, options, options.faults)}`);
-  if (options.shrinkSeconds > 0) findFew(report, options);
+  if (options.shrinkSeconds > 0) shrinkFailure(report, options);
 }
 
 /** Finds the minimal faults that cause the failure, and prints a command that replays only those. */
-function findFew(report: RunReport, options: Options): void {
+function shrinkFailure(report: RunReport, options: Options): void {
   const endMs = performance.now() + options.shrinkSeconds * 1000;
   const numbers = report.faults.map(({ number }) => number);
   const silent = { ...options, verbose: false };

@@ -3,7 +3,7 @@
  * failure reports its seed.
  */
 import { test } from 'vitest';
-import { runBirthsArena } from '../../sim/mutants/births-arena.js';
+import { runLifecycleArena } from '../../sim/mutants/lifecycle-arena.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
 
 const SEEDS = 40;
@@ -19,7 +19,7 @@ function playAll(arena: (seed: number) => void): void {
 }
 
 test('E41 a removed replica never comes back, and no member is deleted, whatever messages arrive late', () => {
-  playAll(runBirthsArena);
+  playAll(runLifecycleArena);
 });
 
 test('after crashes and lost writes the log store recovers everything that it acknowledged', () => {

@@ -50,7 +50,7 @@ export function breakRaft(create: RaftFactory, rule: BreakRule): RaftFactory {
       case 'ack_before_fsync':
         return new EarlySender(inner, (m) => m.type === 'append_response');
       case 'read_without_quorum':
-        return new LonelyReader(inner);
+        return new UnconfirmedReader(inner);
     }
   };
 }
@@ -205,7 +205,7 @@ class EarlySender extends WrappedRaft {
 }
 
 /** Confirms a read immediately if the replica considers itself the leader. */
-class LonelyReader extends WrappedRaft {
+class UnconfirmedReader extends WrappedRaft {
   private answers: ReadOutcome[] = [];
   private lastNumber: ReadyNumber = 0;
   private lastPersisted: ReadyNumber = 0;

@@ -49,7 +49,7 @@ interface EntryFacts {
 }
 
 /** An entry as a replica reports it. */
-interface ToldEntry {
+interface ReportedEntry {
   readonly index: LogIndex;
   readonly term: Term;
   readonly data: Uint8Array;
@@ -147,7 +147,7 @@ export class SafetyCheckers implements ReplicaObserver {
     this.onLeader?.(node, group, term);
   }
 
-  onAppend(node: NodeId, group: GroupId, id: ReplicaId, entries: readonly ToldEntry[]): void {
+  onAppend(node: NodeId, group: GroupId, id: ReplicaId, entries: readonly ReportedEntry[]): void {
     const first = entries[0];
     if (!first) return;
     const facts = this.group(group, id);
@@ -252,7 +252,7 @@ export class SafetyCheckers implements ReplicaObserver {
   private matchEntry(
     facts: GroupFacts,
     replica: ReplicaFacts,
-    { index, term }: ToldEntry,
+    { index, term }: ReportedEntry,
     crc: number,
     previousTerm: Term,
   ): void {

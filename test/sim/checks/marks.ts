@@ -87,7 +87,7 @@ const NOT_REQUIRED: ReadonlySet<Mark> = new Set([
 ]);
 export const REQUIRED_MARKS: readonly Mark[] = MARKS.filter((mark) => !NOT_REQUIRED.has(mark));
 
-const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
+const MARK_BY_LOG_EVENT: Readonly<Record<string, Mark>> = {
   'replica is suspect': 'suspect_found',
   'replica created': 'replica_created',
   'replica removed': 'replica_removed',
@@ -103,7 +103,7 @@ const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
   "this node's clock differs from most other nodes; transferring leadership away where possible":
     'clock_skew',
 };
-const OF_FIGURES: Readonly<Record<string, Mark>> = {
+const MARK_BY_METRIC: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',
   log_relocated_bytes_total: 'log_bytes_relocated',
   raft_reads_in_log_total: 'read_in_log',
@@ -131,7 +131,7 @@ export class Marks implements ClusterMarks {
     // The coordinator would simply retry, which would hide the bug.
     if (event === "a hand-over's copy differs from its source")
       this.violation ??= `S10: ${event}: ${JSON.stringify(fields)}`;
-    const mark = OF_LOG_LINES[event];
+    const mark = MARK_BY_LOG_EVENT[event];
     if (mark !== undefined) this.hit(mark);
     else if (event === 'snapshot stream ended' && fields['outcome'] !== 'sent')
       this.hit('snapshot_stream_failed');
@@ -139,7 +139,7 @@ export class Marks implements ClusterMarks {
 
   onMetrics(metrics: MetricsRegistry): void {
     for (const { name, cells } of metrics.list()) {
-      const mark = OF_FIGURES[name];
+      const mark = MARK_BY_METRIC[name];
       if (mark === undefined) continue;
       for (const { cell } of cells) if ('value' in cell) this.hit(mark, cell.value);
     }
@@ -191,7 +191,7 @@ export class Marks implements ClusterMarks {
   }
 }
 
-interface Told {
+interface ReplicaHistory {
   role: string;
   /** Terms of the entries that may still be replaced, by index. */
   readonly terms: Map<LogIndex, Term>;
@@ -200,7 +200,7 @@ interface Told {
 
 /** Forwards replica events, and marks the rare ones. */
 export class MarkingObserver implements ReplicaObserver {
-  private readonly replicas = new Map<string, Told>();
+  private readonly replicas = new Map<string, ReplicaHistory>();
 
   constructor(
     private readonly inner: ReplicaObserver,
@@ -212,10 +212,10 @@ export class MarkingObserver implements ReplicaObserver {
   }
 
   onRole(node: NodeId, group: GroupId, replica: ReplicaId, role: string, term: Term): void {
-    const told = this.told(node, group, replica);
-    if (told.role === 'candidate' && role !== 'leader') this.marks.hit('election_lost');
-    if (told.role === 'leader' && role !== 'leader') this.marks.hit('leader_deposed');
-    told.role = role;
+    const history = this.history(node, group, replica);
+    if (history.role === 'candidate' && role !== 'leader') this.marks.hit('election_lost');
+    if (history.role === 'leader' && role !== 'leader') this.marks.hit('leader_deposed');
+    history.role = role;
     this.inner.onRole(node, group, replica, role, term);
   }
 
@@ -225,17 +225,17 @@ export class MarkingObserver implements ReplicaObserver {
     replica: ReplicaId,
     entries: Parameters<ReplicaObserver['onAppend']>[3],
   ): void {
-    const told = this.told(node, group, replica);
+    const history = this.history(node, group, replica);
     for (const { index, term } of entries) {
-      const old = told.terms.get(index);
+      const old = history.terms.get(index);
       if (old !== undefined && old !== term) this.marks.hit('suffix_cut');
-      told.terms.set(index, term);
+      history.terms.set(index, term);
     }
     this.inner.onAppend(node, group, replica, entries);
   }
 
   onCommit(node: NodeId, group: GroupId, replica: ReplicaId, commit: LogIndex, term: Term): void {
-    const { terms } = this.told(node, group, replica);
+    const { terms } = this.history(node, group, replica);
     for (const index of terms.keys()) {
       if (index > commit) break;
       terms.delete(index);
@@ -262,10 +262,10 @@ export class MarkingObserver implements ReplicaObserver {
     term: Term,
     hash: string,
   ): void {
-    const told = this.told(node, group, replica);
-    told.terms.clear();
+    const history = this.history(node, group, replica);
+    history.terms.clear();
     this.marks.hit('snapshot_installed');
-    if (++told.snapshots > 1) this.marks.hit('second_snapshot_in_a_life');
+    if (++history.snapshots > 1) this.marks.hit('second_snapshot_in_a_life');
     this.inner.onSnapshot(node, group, replica, index, term, hash);
   }
 
@@ -277,13 +277,13 @@ export class MarkingObserver implements ReplicaObserver {
     this.inner.onMap(node, map);
   }
 
-  private told(node: NodeId, group: GroupId, replica: ReplicaId): Told {
+  private history(node: NodeId, group: GroupId, replica: ReplicaId): ReplicaHistory {
     const key = `${node}/${group}/${replica}`;
-    let told = this.replicas.get(key);
-    if (told === undefined) {
-      told = { role: 'follower', terms: new Map(), snapshots: 0 };
-      this.replicas.set(key, told);
+    let history = this.replicas.get(key);
+    if (history === undefined) {
+      history = { role: 'follower', terms: new Map(), snapshots: 0 };
+      this.replicas.set(key, history);
     }
-    return told;
+    return history;
   }
 }

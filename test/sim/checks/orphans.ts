@@ -21,7 +21,7 @@ import type { SimNetwork } from '../world/network.js';
 /** Time to learn the group's new members, confirm them, and delete the replica. */
 export const REPLICA_MS_MAX = 5_000;
 export const LEARNER_MS_MAX = 15_000;
-const LOOK_MS = 250;
+const CHECK_INTERVAL_MS = 250;
 
 export interface OrphanWorld {
   readonly loop: Pick<SimLoop, 'now' | 'isPaused'>;
@@ -45,13 +45,13 @@ interface Orphan {
 export class Orphans {
   /** When each orphan was first seen, by key. */
   private since = new Map<string, number>();
-  private nextLookMs = 0;
+  private nextCheckMs = 0;
 
   constructor(private readonly world: OrphanWorld) {}
 
   /** Throws if an orphan has existed for too long. Can be called at any rate. */
   check(): void {
-    if (this.world.loop.now() >= this.nextLookMs) this.look();
+    if (this.world.loop.now() >= this.nextCheckMs) this.look();
   }
 
   /** Describes a current orphan, or returns null if there is none. */
@@ -61,7 +61,7 @@ export class Orphans {
 
   private look(): Orphan[] {
     const nowMs = this.world.loop.now();
-    this.nextLookMs = nowMs + LOOK_MS;
+    this.nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     const found = this.find();
     const since = new Map(found.map(({ key }) => [key, this.since.get(key) ?? nowMs]));
     this.since = since;
@@ -78,16 +78,16 @@ export class Orphans {
     const coordinators = running.filter(({ status }) => leads(status, 0));
     const [coordinator] = coordinators;
     if (state === null || coordinator === undefined || coordinators.length > 1) return [];
-    const near = running.filter((one) => this.hear(one.machine, coordinator.machine));
+    const near = running.filter((one) => this.areConnected(one.machine, coordinator.machine));
     const orphans: Orphan[] = [];
     for (let group = 0; group <= this.world.cluster.highestGroup; group++) {
       const leader = near.find(({ status }) => leads(status, group));
       if (leader === undefined) continue;
       const lives = [coordinator, leader].map(({ machine }) => `${machine.name}/${machine.lives}`).join(' ');
-      const others = near.filter(({ machine }) => this.hear(machine, leader.machine));
+      const others = near.filter(({ machine }) => this.areConnected(machine, leader.machine));
       for (const orphan of [
-        ...others.flatMap((one) => whatIsHomeless(state, one, group)),
-        ...whatIsUnexplained(state, group),
+        ...others.flatMap((one) => orphanReplicas(state, one, group)),
+        ...orphanLearners(state, group),
       ])
         orphans.push({ ...orphan, key: `${lives} ${orphan.key}` });
     }
@@ -104,7 +104,7 @@ export class Orphans {
     });
   }
 
-  private hear(a: Machine, b: Machine): boolean {
+  private areConnected(a: Machine, b: Machine): boolean {
     const { network } = this.world;
     return !network.isCut(a.nodeId, b.nodeId) && !network.isCut(b.nodeId, a.nodeId);
   }
@@ -115,7 +115,7 @@ function leads({ replicas }: NodeStatus, group: GroupId): boolean {
 }
 
 /** The group's replicas and files that shouldn't be on this node. */
-function whatIsHomeless(state: MetaState, { machine, status }: Running, group: GroupId): Orphan[] {
+function orphanReplicas(state: MetaState, { machine, status }: Running, group: GroupId): Orphan[] {
   const node = machine.nodeId;
   const seats = [...(membersOf(state, group)?.replicas ?? []), ...(openMove(state, group)?.add ?? [])];
   const here = seats.filter((seat) => seat.node === node);
@@ -131,7 +131,7 @@ function whatIsHomeless(state: MetaState, { machine, status }: Running, group: G
 }
 
 /** A shard's unneeded learners. The planner manages the meta group's learners, and keeps one in a two-node cluster. */
-function whatIsUnexplained(state: MetaState, group: GroupId): Orphan[] {
+function orphanLearners(state: MetaState, group: GroupId): Orphan[] {
   const shard = state.shards.find(({ id }) => id === group);
   if (shard === undefined || openMove(state, group) !== null) return [];
   const { replicas, configurationVersion } = shard;

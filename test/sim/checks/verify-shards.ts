@@ -31,14 +31,14 @@ export class ShardVerification {
       cluster.verify(must(up[group % up.length], 'a machine that is up'), group, (failure, verified) => {
         this.asking = false;
         if (verified === null) this.last = failure?.message ?? 'no answer';
-        else this.judge(verified);
+        else this.checkResponse(verified);
       });
     }
     return `shard ${group} is not verified: ${this.last}`;
   }
 
   /** Retries unreachable replicas unless their node is permanently down. */
-  private judge({ group, replicas }: Verified): void {
+  private checkResponse({ group, replicas }: Verified): void {
     for (const { node, verdict, detail } of replicas) {
       if (verdict === 'equal' || this.cluster.isGone(node)) continue;
       if (verdict === 'unreachable') {

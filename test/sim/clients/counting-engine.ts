@@ -55,11 +55,11 @@ export class CountingEngine implements SdkEngine {
 
   start(onReady: () => void): void {
     this.inner.start(onReady);
-    this.goOn();
+    this.sendNext();
   }
 
   submit(operation: ClientOperation, timeoutMs: number): number {
-    this.goOn();
+    this.sendNext();
     return this.inner.submit(operation, timeoutMs);
   }
 
@@ -73,7 +73,7 @@ export class CountingEngine implements SdkEngine {
   }
 
   /** Counts only while its client is active, because a run ends by waiting for all writes to stop. */
-  private goOn(): void {
+  private sendNext(): void {
     this.lastSubmitMs = this.ports.clock.monoMs();
     if (this.isCounting) return;
     this.isCounting = true;

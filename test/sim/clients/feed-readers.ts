@@ -14,7 +14,7 @@ import { FeedFollower } from '../../support/clients/feed-follower.js';
 import type { Marks } from '../checks/marks.js';
 import type { SimCluster } from '../world/cluster.js';
 
-const READERS_OF_A_SHARD = 2;
+const READERS_PER_SHARD = 2;
 const MOVE_CHANCE = 0.02;
 /** Makes some readers lag while others stay at the end of the feed. */
 const READ_CHANCE = 0.4;
@@ -25,7 +25,7 @@ const BYTES_MAX = [1, 100, 1000, 100_000];
 const EVENTS_KEPT = 4000;
 
 /** The events that were read from one shard. */
-class ToldEvents {
+class SeenEvents {
   private readonly texts = new Map<number, string>();
 
   constructor(private readonly group: GroupId) {}
@@ -49,9 +49,9 @@ class ShardReader {
 
   constructor(
     readonly group: GroupId,
-    told: ToldEvents,
+    seen: SeenEvents,
   ) {
-    this.follower.copy.onEvent = (version, text) => told.note(version, text);
+    this.follower.copy.onEvent = (version, text) => seen.note(version, text);
   }
 
   goTo(node: Node, desk: ChangeSubscriptions): void {
@@ -84,8 +84,8 @@ export class FeedReaders {
     const { prng } = this;
     while (this.highestGroup < this.cluster.highestGroup) {
       const group = ++this.highestGroup;
-      const told = new ToldEvents(group);
-      for (let i = 0; i < READERS_OF_A_SHARD; i++) this.readers.push(new ShardReader(group, told));
+      const seen = new SeenEvents(group);
+      for (let i = 0; i < READERS_PER_SHARD; i++) this.readers.push(new ShardReader(group, seen));
     }
     for (const reader of this.readers) {
       if (!this.isThere(reader) || prng.chance(MOVE_CHANCE)) this.move(reader);

@@ -7,7 +7,7 @@ import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 const READ_EVERY_MS = 50;
 
 /** A connection that can send at any time, and passes on everything it receives. */
-class Conversation {
+class PushConnection {
   isClosed = false;
   private readonly stream: ByteStream;
 
@@ -29,7 +29,7 @@ class Conversation {
 export class NearCache {
   readonly values = new Map<string, number>();
   private readonly asked: string[] = [];
-  private readonly conversation: Conversation;
+  private readonly connection: PushConnection;
   /** The number of replies to HELLO and CLIENT TRACKING that are still expected. */
   private greetings = 2;
 
@@ -38,17 +38,17 @@ export class NearCache {
     machine: Machine,
     private readonly keys: readonly string[],
   ) {
-    this.conversation = new Conversation(world, machine, (reply) => this.onReply(reply));
-    this.conversation.send('HELLO', '3');
-    this.conversation.send('CLIENT', 'TRACKING', 'on');
+    this.connection = new PushConnection(world, machine, (reply) => this.onReply(reply));
+    this.connection.send('HELLO', '3');
+    this.connection.send('CLIENT', 'TRACKING', 'on');
     this.readMissing();
   }
 
   private readMissing(): void {
     for (const key of this.keys) {
-      if (this.values.has(key) || this.asked.includes(key) || this.conversation.isClosed) continue;
+      if (this.values.has(key) || this.asked.includes(key) || this.connection.isClosed) continue;
       this.asked.push(key);
-      this.conversation.send('GET', key);
+      this.connection.send('GET', key);
     }
     this.world.loop.schedule(this.world.loop.owner(), READ_EVERY_MS, () => this.readMissing());
   }
@@ -68,17 +68,17 @@ export class NearCache {
 
 /** Subscribes to a channel on which numbers are published. */
 export class NumberSubscriber {
-  readonly heard: number[] = [];
+  readonly receivedNumbers: number[] = [];
 
   constructor(world: PlainWorld, machine: Machine, channel: string) {
-    const conversation = new Conversation(world, machine, (reply) => {
+    const connection = new PushConnection(world, machine, (reply) => {
       if (reply.kind !== 'array') return;
       const [type, , message] = reply.items;
       if (type?.kind === 'bulk' && type.text === 'message' && message?.kind === 'bulk') {
-        this.heard.push(Number(message.text));
+        this.receivedNumbers.push(Number(message.text));
       }
     });
-    conversation.send('SUBSCRIBE', channel);
+    connection.send('SUBSCRIBE', channel);
   }
 }
 
@@ -92,7 +92,7 @@ export class NumberSender {
     readonly atMs: number;
   }[] = [];
   private readonly waiting: { words: readonly string[]; number: number }[] = [];
-  private readonly conversation: Conversation;
+  private readonly connection: PushConnection;
   private isStopped = false;
 
   constructor(
@@ -101,7 +101,7 @@ export class NumberSender {
     private readonly everyMs: number,
     private readonly wordsOf: (number: number) => readonly string[],
   ) {
-    this.conversation = new Conversation(world, machine, (reply) => {
+    this.connection = new PushConnection(world, machine, (reply) => {
       const sent = this.waiting.shift();
       if (sent !== undefined && reply.kind !== 'error') {
         this.acknowledged.push({ ...sent, atMs: world.loop.now() });
@@ -115,11 +115,11 @@ export class NumberSender {
   }
 
   private sendNext(): void {
-    if (this.isStopped || this.conversation.isClosed) return;
+    if (this.isStopped || this.connection.isClosed) return;
     const number = ++this.sent;
     const words = this.wordsOf(number);
     this.waiting.push({ words, number });
-    this.conversation.send(...words);
+    this.connection.send(...words);
     this.world.loop.schedule(this.world.loop.owner(), this.everyMs, () => this.sendNext());
   }
 }

@@ -289,15 +289,15 @@ export class SimSdkClient {
     this.think(call.lane, this.thinkMs());
   }
 
-  private onAnswer(call: Call, told: SdkOutput): void {
+  private onAnswer(call: Call, result: SdkOutput): void {
     const { request } = call;
     const { counters, checkers } = this.world;
     if (call.settled) this.fail(call, 'is answered again');
     counters.ok++;
-    const isDone = told.output === 1;
-    if (told.version !== undefined) this.checkVersion(call, told.version, isDone);
+    const isDone = result.output === 1;
+    if (result.version !== undefined) this.checkVersion(call, result.version, isDone);
     if ((request.op === 'cas' || request.op === 'cad') && isDone) counters.compared++;
-    this.settle(call, 'ok', told, String(told.output));
+    this.settle(call, 'ok', result, String(result.output));
     const wrote = request.op === 'put' || request.op === 'incr' || (request.op !== 'get' && isDone);
     if (wrote) this.wroteSince = true;
     if (wrote && typeof request.value === 'string') checkers.onAcknowledgedValue(request.value);
@@ -324,13 +324,13 @@ export class SimSdkClient {
     return request.op === 'get' ? [request.key] : [];
   }
 
-  private settle(call: Call, status: HistoryStatus, told: SdkOutput | null, words: string): void {
+  private settle(call: Call, status: HistoryStatus, result: SdkOutput | null, words: string): void {
     const { loop, history } = this.world;
     const { lane, request } = call;
     call.settled = true;
     this.pending--;
-    history.end(call.recorded, status, told?.output ?? null, nowNs(loop), told?.version);
-    loop.note(`sdk ${lane.client} ${request.op} ${request.key} ${status} ${words} ${told?.version ?? ''}`);
+    history.end(call.recorded, status, result?.output ?? null, nowNs(loop), result?.version);
+    loop.note(`sdk ${lane.client} ${request.op} ${request.key} ${status} ${words} ${result?.version ?? ''}`);
     if (status === 'unknown') lane.client = history.freshClient();
   }
 

@@ -16,7 +16,7 @@ const END_MS_MAX = 10_000;
 const PAUSE_MS_MAX = 200;
 
 /** Ignores the copy's replica events, because the checkers only observe the cluster. */
-const UNHEARD: ReplicaObserver = {
+const IGNORING_OBSERVER: ReplicaObserver = {
   onRole: () => undefined,
   onAppend: () => undefined,
   onCommit: () => undefined,
@@ -32,7 +32,7 @@ function copyOf(
 ): { readonly cluster: SimCluster; readonly machine: Machine } {
   const { loop, network } = world;
   const options = { ...world.cluster.options, nodes: 4 };
-  const cluster = new SimCluster(loop, network, new Prng(4), nodeUnderTest(null), UNHEARD, options);
+  const cluster = new SimCluster(loop, network, new Prng(4), nodeUnderTest(null), IGNORING_OBSERVER, options);
   const machine = cluster.machines[3] as Machine;
   original.disk.copyTo(machine.disk);
   return { cluster, machine };

@@ -176,88 +176,88 @@ class DiskScene {
     return this.cluster.machines.flatMap((m) => m.log.tail().slice(-40)).join('\n');
   }
 
-  said(machine: Machine, event: string): string[] {
+  logLines(machine: Machine, event: string): string[] {
     return machine.log.tail().filter((line) => line.includes(event));
   }
 }
 
 test('E58 if the newest checkpoint is corrupt, the replica uses the older one and the log, and is not suspect', () => {
   const scene = new DiskScene(58);
-  const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+  const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
   scene.converge();
-  const files = scene.checkpoints(hurt, 1);
+  const files = scene.checkpoints(faulty, 1);
   expect(files).toHaveLength(2);
-  scene.cluster.crash(hurt, 'kill');
-  hurt.disk.corruptFile(files[0] as string);
-  scene.recover(hurt);
-  expect(scene.said(hurt, 'checkpoint is corrupt, falling back')).toHaveLength(1);
-  expect(scene.replica(hurt, 1).suspect).toBeNull();
+  scene.cluster.crash(faulty, 'kill');
+  faulty.disk.corruptFile(files[0] as string);
+  scene.recover(faulty);
+  expect(scene.logLines(faulty, 'checkpoint is corrupt, falling back')).toHaveLength(1);
+  expect(scene.replica(faulty, 1).suspect).toBeNull();
   scene.write(60, healthy);
   scene.converge();
-  scene.readAll(hurt);
+  scene.readAll(faulty);
 });
 
 test('E58 E103 if both checkpoints are corrupt, the replica reports that it is suspect and is replaced', () => {
   const scene = new DiskScene(59);
-  const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+  const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
   scene.converge();
-  const before = scene.replica(hurt, 1).replica;
-  scene.cluster.crash(hurt, 'kill');
-  for (const file of scene.checkpoints(hurt, 1)) hurt.disk.corruptFile(file);
-  scene.cluster.start(hurt);
+  const before = scene.replica(faulty, 1).replica;
+  scene.cluster.crash(faulty, 'kill');
+  for (const file of scene.checkpoints(faulty, 1)) faulty.disk.corruptFile(file);
+  scene.cluster.start(faulty);
   const suspected = (): boolean =>
-    scene.cluster.status(hurt)?.replicas.some((r) => r.group === 1 && r.suspect !== null) === true;
+    scene.cluster.status(faulty)?.replicas.some((r) => r.group === 1 && r.suspect !== null) === true;
   scene.until(suspected, 'its status names the suspect');
-  expect(scene.replica(hurt, 1).suspect).toBe(
+  expect(scene.replica(faulty, 1).suspect).toBe(
     'no checkpoint could be loaded, and the earlier log entries are gone',
   );
-  expect(scene.replica(hurt, 2).suspect).toBeNull();
+  expect(scene.replica(faulty, 2).suspect).toBeNull();
   scene.write(60, healthy);
   scene.converge();
-  expect(scene.replica(hurt, 1).replica).toBeGreaterThan(before);
-  scene.readAll(hurt);
+  expect(scene.replica(faulty, 1).replica).toBeGreaterThan(before);
+  scene.readAll(faulty);
 });
 
 test('E62 E103 if batches are missing from the middle of a log, all replicas on the node are replaced without data loss', () => {
   for (const seed of [62, 162, 262]) {
     const scene = new DiskScene(seed);
-    const [healthy, hurt] = [scene.machine(0), scene.machine(1 + (seed % 2))];
+    const [healthy, faulty] = [scene.machine(0), scene.machine(1 + (seed % 2))];
     scene.write(120, healthy);
     scene.converge();
     const groups = [META_GROUP, 1, 2];
-    const before = groups.map((group) => scene.replica(hurt, group).replica);
-    scene.cluster.crash(hurt, 'kill');
-    expect(new LogDamage(hurt.disk).loseSomeBatch(new Prng(seed))).toBe(true);
-    scene.cluster.start(hurt);
+    const before = groups.map((group) => scene.replica(faulty, group).replica);
+    scene.cluster.crash(faulty, 'kill');
+    expect(new LogDamage(faulty.disk).loseSomeBatch(new Prng(seed))).toBe(true);
+    scene.cluster.start(faulty);
     scene.until(
-      () => scene.said(hurt, 'replica is suspect').length >= groups.length,
+      () => scene.logLines(faulty, 'replica is suspect').length >= groups.length,
       'every replica of the node is suspect',
     );
     scene.write(60, healthy);
     scene.converge();
     for (const [i, group] of groups.entries()) {
-      expect(scene.replica(hurt, group).replica).toBeGreaterThan(before[i] as number);
+      expect(scene.replica(faulty, group).replica).toBeGreaterThan(before[i] as number);
     }
-    scene.readAll(hurt);
+    scene.readAll(faulty);
   }
 });
 
 test('E63 E64 on a full disk or a failed fsync, the node exits without acknowledging the write, and later recovers', () => {
   for (const code of ['ENOSPC', 'EIO'] as const) {
     const scene = new DiskScene(63);
-    const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+    const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
     scene.write(50, healthy);
-    hurt.faultsDue = 1;
-    hurt.disk.failNext('store', code);
+    faulty.faultsDue = 1;
+    faulty.disk.failNext('store', code);
     scene.write(50, healthy);
-    scene.until(() => hurt.faultsDue === 0, 'the fault has struck');
-    expect(scene.said(hurt, 'fatal').join()).toContain('"reason":"disk"');
-    scene.until(() => scene.cluster.status(hurt)?.ready === true, 'it is back');
+    scene.until(() => faulty.faultsDue === 0, 'the fault has struck');
+    expect(scene.logLines(faulty, 'fatal').join()).toContain('"reason":"disk"');
+    scene.until(() => scene.cluster.status(faulty)?.ready === true, 'it is back');
     scene.converge();
-    expect(scene.replica(hurt, 1).suspect).toBeNull();
-    scene.readAll(hurt);
+    expect(scene.replica(faulty, 1).suspect).toBeNull();
+    scene.readAll(faulty);
   }
 });
 
@@ -271,7 +271,7 @@ test('E65 a leader with a stalled disk loses leadership, and clients continue', 
   const beginMs = scene.loop.now();
   scene.write(30, other);
   expect(scene.loop.now() - beginMs).toBeLessThan(6_000);
-  expect(scene.said(slow, 'a log write is stalled')).toHaveLength(1);
+  expect(scene.logLines(slow, 'a log write is stalled')).toHaveLength(1);
   expect(scene.cluster.leaders(1)).not.toContain(slow);
   slow.disk.slowFactor = 1;
   scene.converge();

@@ -14,7 +14,7 @@ const SHARDS = 4;
 const APART_MS = 11 * 60_000;
 
 /** Removes batches from the middle of the node's log, so that all its replicas become suspect and are replaced. */
-function hurt(world: PlainWorld, machine: Machine): void {
+function corruptLog(world: PlainWorld, machine: Machine): void {
   const before = replicasOf(world, machine);
   world.cluster.crash(machine, 'kill');
   expect(new LogDamage(machine.disk).loseSomeBatch(new Prng(machine.lives))).toBe(true);
@@ -52,11 +52,11 @@ test('E62 the first disk failure is repaired in place, the second drains the nod
   const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;
-  hurt(world, machine);
-  hurt(world, machine);
+  corruptLog(world, machine);
+  corruptLog(world, machine);
   world.run(APART_MS);
   expect(world.look()?.plans).toEqual([]);
-  hurt(world, machine);
+  corruptLog(world, machine);
   const cluster = world.settle((now) => stateOf(now, 2) === 'drained');
   expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toEqual([['drain', 2, 'done']]);
   expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
@@ -68,9 +68,9 @@ test('E62 replicas keep being replaced in place until a node that can take them 
   const world = new PlainWorld(SHARDS, 22);
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;
-  hurt(world, machine);
+  corruptLog(world, machine);
   world.run(APART_MS);
-  hurt(world, machine);
+  corruptLog(world, machine);
   world.run(40_000);
   expect(world.look()?.plans).toEqual([]);
   world.cluster.add();

@@ -22,7 +22,7 @@ function work(world: DoctorWorld, ms = 3000): void {
 }
 
 /** Corrupts data on the node's disk. */
-function hurt(world: DoctorWorld, machine: Machine): void {
+function corruptDisk(world: DoctorWorld, machine: Machine): void {
   world.cluster.crash(machine, 'kill');
   expect(new LogDamage(machine.disk).loseSomeBatch(new Prng(machine.lives))).toBe(true);
   world.cluster.start(machine);
@@ -31,7 +31,7 @@ function hurt(world: DoctorWorld, machine: Machine): void {
 test('finding replicas_suspect: they are replaced automatically', async () => {
   const world = await DoctorWorld.settled(4, 21, { nodes: 4 });
   work(world);
-  hurt(world, world.three[1]);
+  corruptDisk(world, world.three[1]);
   expect((await world.find('replicas_suspect', 20)).next).toContain('replaced automatically');
   await world.untilGone();
 });
@@ -56,9 +56,9 @@ test('finding disk_failing: another node joins, and the affected node is drained
   const world = await DoctorWorld.settled(2, 22);
   work(world);
   const [, second] = world.three;
-  hurt(world, second);
+  corruptDisk(world, second);
   world.run(APART_MS);
-  hurt(world, second);
+  corruptDisk(world, second);
   const finding = await world.find('disk_failing');
   expect(finding.next).toMatch(/^start another node with --join, then drain the node and replace the disk/);
   world.cluster.add();

@@ -66,7 +66,7 @@ test('a node that comes back with an empty disk is not ready until the replicas 
 });
 
 test('a new cluster accepts settings and reports its state as soon as a node is ready', () => {
-  const world = new DoctorWorld(1, 4, { nodes: 1, isUnfounded: true });
+  const world = new DoctorWorld(1, 4, { nodes: 1, skipsBootstrap: true });
   const [only] = world.three;
   world.cluster.init(() => undefined);
   untilReady(world, only);
@@ -75,7 +75,7 @@ test('a new cluster accepts settings and reports its state as soon as a node is 
 });
 
 test('CONFIG SET waits for a new cluster to commit its first state', () => {
-  const world = new DoctorWorld(1, 4, { nodes: 1, isUnfounded: true });
+  const world = new DoctorWorld(1, 4, { nodes: 1, skipsBootstrap: true });
   const [only] = world.three;
   world.cluster.init(() => undefined);
   world.stepUntil('the first commit', WAIT_MS, () =>

@@ -42,8 +42,8 @@ export class AddressFaults {
       const others = cluster.machines.filter((other) => other !== machine);
       const nobodyStayed = moving.length === cluster.machines.length && !isExchange;
       const next = moving[(i + 1) % moving.length] as Machine;
-      if (!isFirst) cluster.tellSeeds(machine, others);
-      else if (nobodyStayed) cluster.tellSeeds(machine, [next]);
+      if (!isFirst) cluster.setSeeds(machine, others);
+      else if (nobodyStayed) cluster.setSeeds(machine, [next]);
     });
   }
 

@@ -13,7 +13,7 @@ const AGAIN_MS = 300;
 /** Plans are numbered from 1, so a low number is likely to be a current or recent plan. */
 const PLANS = 12;
 
-type Wish = Omit<ManageRequest, 'dryRun' | 'forwarded'>;
+type AdminAction = Omit<ManageRequest, 'dryRun' | 'forwarded'>;
 
 export class Administrators {
   private readonly drained = new Set<NodeId>();
@@ -28,32 +28,32 @@ export class Administrators {
     const nodes = cluster.machines.map(({ nodeId }) => nodeId).filter((id) => id > 0);
     const node = prng.pick(nodes);
     const plan = prng.between(1, PLANS);
-    const wishes: Wish[] = [
+    const adminActions: AdminAction[] = [
       { action: 'drain', node },
       { action: 'undrain', node },
       { action: 'rebalance' },
       { action: 'pause', plan },
       { action: 'resume', plan },
       { action: 'abort', plan },
-    ] as Wish[];
-    const wish = (prng.chance(0.5) ? this.move(prng, nodes) : null) ?? prng.pick(wishes);
-    if (wish.action === 'drain') this.drained.add(node);
-    if (wish.action === 'pause') this.paused.add(plan);
-    this.ask(machine, wish, () => undefined);
+    ] as AdminAction[];
+    const adminAction = (prng.chance(0.5) ? this.move(prng, nodes) : null) ?? prng.pick(adminActions);
+    if (adminAction.action === 'drain') this.drained.add(node);
+    if (adminAction.action === 'pause') this.paused.add(plan);
+    this.ask(machine, adminAction, () => undefined);
   }
 
   /** Sends the request to a random node, and ignores the outcome. */
-  request(prng: Prng, wish: AdminRequest): void {
+  request(prng: Prng, adminAction: AdminRequest): void {
     const machine = this.anyone(prng);
-    if (wish.action === 'pause') this.paused.add(wish.plan);
-    if (machine !== null) this.ask(machine, wish, () => undefined);
+    if (adminAction.action === 'pause') this.paused.add(adminAction.plan);
+    if (machine !== null) this.ask(machine, adminAction, () => undefined);
   }
 
   /**
    * Picks a move of an existing replica to a node that has no replica of that shard. Returns null if there is no such
    * move.
    */
-  private move(prng: Prng, nodes: readonly NodeId[]): Wish | null {
+  private move(prng: Prng, nodes: readonly NodeId[]): AdminAction | null {
     const { cluster } = this.world;
     const group = prng.pick(cluster.shardIds);
     const replicas = cluster.machines.flatMap((machine) => cluster.status(machine)?.replicas ?? []);
@@ -62,7 +62,7 @@ export class Administrators {
     const holders = homes?.map(({ node }) => node) ?? [];
     const others = nodes.filter((id) => !holders.includes(id));
     if (holders.length === 0 || others.length === 0) return null;
-    return { action: 'migrate', group, from: prng.pick(holders), to: prng.pick(others) } as Wish;
+    return { action: 'migrate', group, from: prng.pick(holders), to: prng.pick(others) } as AdminAction;
   }
 
   /** Removes a node permanently. Calls `refused` if the request is rejected or its outcome is unknown. */
@@ -70,33 +70,33 @@ export class Administrators {
     const machine = this.anyone(prng);
     if (machine === null) refused();
     else
-      this.ask(machine, { action: 'remove', node } as Wish, (code) =>
+      this.ask(machine, { action: 'remove', node } as AdminAction, (code) =>
         code === null ? undefined : refused(),
       );
   }
 
   /** Retries until every drained node is back in service and every paused plan has resumed. */
   rest(): void {
-    for (const node of this.drained) this.insist({ action: 'undrain', node } as Wish);
-    for (const plan of this.paused) this.insist({ action: 'resume', plan } as Wish);
+    for (const node of this.drained) this.retryUntilDone({ action: 'undrain', node } as AdminAction);
+    for (const plan of this.paused) this.retryUntilDone({ action: 'resume', plan } as AdminAction);
     this.drained.clear();
     this.paused.clear();
   }
 
-  private insist(wish: Wish): void {
+  private retryUntilDone(adminAction: AdminAction): void {
     const { cluster, loop } = this.world;
     const machine = cluster.machines.find(({ life }) => life !== null);
-    const again = (): void => void loop.schedule(WORLD, AGAIN_MS, () => this.insist(wish));
+    const again = (): void => void loop.schedule(WORLD, AGAIN_MS, () => this.retryUntilDone(adminAction));
     if (machine === undefined) again();
     else
-      this.ask(machine, wish, (code) => {
+      this.ask(machine, adminAction, (code) => {
         // Requests for a finished or unknown plan are always rejected.
         if (code !== null && code !== 'REFUSED' && code !== 'INVALID_ARGUMENT') again();
       });
   }
 
-  private ask(machine: Machine, wish: Wish, done: (code: string | null) => void): void {
-    const request = { ...wish, dryRun: false, forwarded: false } as ManageRequest;
+  private ask(machine: Machine, adminAction: AdminAction, done: (code: string | null) => void): void {
+    const request = { ...adminAction, dryRun: false, forwarded: false } as ManageRequest;
     this.world.cluster.call(machine, 'manage', request, (failure) => done(failure?.code ?? null));
   }
 

@@ -14,7 +14,7 @@ import { CLOCK_OFFSET_MS_MAX } from './fault-world.js';
 /** Expiry tolerance: two clocks off in opposite directions, plus a margin for drift and command latency. */
 const USUAL = { earlyMs: 2 * CLOCK_OFFSET_MS_MAX + 150, lateMs: 2 * CLOCK_OFFSET_MS_MAX + 5_000 };
 /** With only these faults, every node still sees every clock. */
-const CLOCKS_IN_SIGHT: ReadonlySet<FaultKind> = new Set([
+const FAULTS_WITH_VISIBLE_CLOCKS: ReadonlySet<FaultKind> = new Set([
   'clock',
   'clock_jump',
   'clock_drift',
@@ -47,7 +47,7 @@ export function expiryBounds(
   { aheadMs, behindMs }: Jumps,
   steps: readonly ClockStep[] = [],
 ): ExpiryBounds {
-  const areInSight = kinds.every((kind) => CLOCKS_IN_SIGHT.has(kind));
+  const areInSight = kinds.every((kind) => FAULTS_WITH_VISIBLE_CLOCKS.has(kind));
   const jumpsMs = areInSight ? 0 : aheadMs + behindMs;
   const earlyMs = USUAL.earlyMs + jumpsMs;
   const sawStep = (fromMs: number, untilMs: number): boolean =>

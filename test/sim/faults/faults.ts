@@ -105,7 +105,7 @@ export class Faults {
       case 'crash_all':
         return this.crash(this.up(), prng, prng.between(20, 600), 'power');
       case 'stop':
-        return this.orderlyStop(this.anyUp(prng)[0], prng.between(20, 1_000));
+        return this.stopGracefully(this.anyUp(prng)[0], prng.between(20, 1_000));
       case 'rolling_restart':
         return this.rollingRestart(prng.shuffle([...this.world.cluster.machines]), prng.between(10, 300));
       case 'pause':
@@ -214,7 +214,7 @@ export class Faults {
     this.absent = null;
   }
 
-  private orderlyStop(machine: Machine | undefined, downMs: number): void {
+  private stopGracefully(machine: Machine | undefined, downMs: number): void {
     if (machine === undefined) return;
     const { cluster, loop } = this.world;
     this.keepDown(machine);
@@ -228,13 +228,13 @@ export class Faults {
     const [machine, ...rest] = machines;
     if (machine === undefined) return;
     const { cluster, loop } = this.world;
-    const goOn = (untilMs: number): void => {
+    const continueWhenReady = (untilMs: number): void => {
       const isReady = cluster.status(machine)?.ready === true;
       if (isReady || loop.now() > untilMs) this.rollingRestart(rest, downMs);
-      else this.later(20, () => goOn(untilMs));
+      else this.later(20, () => continueWhenReady(untilMs));
     };
-    this.orderlyStop(machine, downMs);
-    this.later(downMs + 50, () => goOn(loop.now() + READY_MS_MAX));
+    this.stopGracefully(machine, downMs);
+    this.later(downMs + 50, () => continueWhenReady(loop.now() + READY_MS_MAX));
   }
 
   /** Pauses the process as SIGSTOP would. On resuming, it handles everything that arrived in the meantime. */

@@ -18,12 +18,12 @@ const PLACED = [
   ...['r', 'r0', 'n', 'x', 'k', 'f'].map((prefix) => ({ prefix })),
   ...[1, 6, 8, 15].map((database) => ({ database, prefix: '' })),
 ];
-const BLOWS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause', 'abort'] as const;
+const STRIKE_KINDS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause', 'abort'] as const;
 /** The maximum number of strikes that can wait for their steps at the same time. */
 const ARMED_MAX = 3;
 
 /** The faults that `Faults` can inject into machines. Each ends on its own. */
-export interface Blows {
+export interface MachineFaults {
   crash(machines: readonly Machine[], prng: Prng, downMs: number): void;
   isolate(machines: readonly Machine[], durationMs: number): void;
   freeze(machine: Machine, durationMs: number): void;
@@ -54,7 +54,7 @@ export class HandOverFaults {
   constructor(
     private readonly world: FaultWorld,
     private readonly administrators: Administrators,
-    private readonly blows: Blows,
+    private readonly machineFaults: MachineFaults,
   ) {}
 
   /** Requests a hand-over through a random node. The request is rejected if another hand-over is in progress. */
@@ -99,11 +99,11 @@ export class HandOverFaults {
     const { prng } = strike;
     // Strike either now or slightly later, when the step's messages are in flight.
     if (prng.chance(0.5)) this.hit(prng);
-    else this.blows.later(prng.unit() * 5, () => this.hit(prng));
+    else this.machineFaults.later(prng.unit() * 5, () => this.hit(prng));
   }
 
   private hit(prng: Prng): void {
-    const { blows, administrators } = this;
+    const { machineFaults, administrators } = this;
     const { cluster, checkers } = this.world;
     const { state } = checkers.truth;
     if (state === null) return;
@@ -111,16 +111,18 @@ export class HandOverFaults {
     const plan = openHandOver(state)?.id ?? 0;
     // The longer faults outlast both an election and the time limit for a sealed shard.
     const durationMs = prng.between(20, prng.chance(0.2) ? 3_000 : 900);
-    switch (prng.pick(BLOWS)) {
+    switch (prng.pick(STRIKE_KINDS)) {
       case 'crash':
-        return blows.crash(machines, prng, durationMs);
+        return machineFaults.crash(machines, prng, durationMs);
       case 'isolate':
-        return blows.isolate(machines.slice(0, 2), durationMs);
+        return machineFaults.isolate(machines.slice(0, 2), durationMs);
       case 'freeze':
-        return machines.forEach((machine) => blows.freeze(machine, durationMs));
+        return machines.forEach((machine) => machineFaults.freeze(machine, durationMs));
       case 'pause':
         administrators.request(prng, { action: 'pause', plan });
-        return blows.later(durationMs, () => administrators.request(prng, { action: 'resume', plan }));
+        return machineFaults.later(durationMs, () =>
+          administrators.request(prng, { action: 'resume', plan }),
+        );
       case 'abort':
         return administrators.request(prng, { action: 'abort', plan });
     }

@@ -17,7 +17,7 @@ import { WORLD } from '../world/loop.js';
 
 const SLOWNESS = 150;
 /** How long a strike waits for the event that triggers it. */
-const PATIENCE_MS = 2_500;
+const TRIGGER_TIMEOUT_MS = 2_500;
 
 export class Strikes {
   private stopped = false;
@@ -54,7 +54,7 @@ export class Strikes {
       // Strike right after this event rather than inside the node's own call.
       loop.schedule(WORLD, 0, () => this.strikeElection(old, winner, prng));
     };
-    this.later(PATIENCE_MS, () => {
+    this.later(TRIGGER_TIMEOUT_MS, () => {
       if (!struck) this.finish();
     });
   }

@@ -37,7 +37,7 @@ class World extends PlainWorld {
   }
 
   /** Returns a request for a split, or for the merge that undoes it. */
-  nextWish(): AdminRequest {
+  nextRequest(): AdminRequest {
     const [, other] = this.cluster.shardIds;
     return other === undefined ? splitting(1, 4000) : merging(1, other);
   }
@@ -69,11 +69,11 @@ class World extends PlainWorld {
 /** Starts a hand-over that includes this step, and runs until it reaches the step. */
 function reach(world: World, step: Step): number {
   const needs = step === 'creating' ? 'split' : step === 'retiring' ? 'merge' : null;
-  if (needs !== null && world.nextWish().action !== needs) {
-    world.finish(world.beginHandOver(world.nextWish()));
+  if (needs !== null && world.nextRequest().action !== needs) {
+    world.finish(world.beginHandOver(world.nextRequest()));
     world.until('cleaned up', 60_000, () => whatIsLeftOver(world.checkers));
   }
-  const plan = world.beginHandOver(world.nextWish());
+  const plan = world.beginHandOver(world.nextRequest());
   if (step === 'aborting') {
     world.stepTo('copying');
     abort(world, plan);

@@ -27,10 +27,10 @@ const MOVING = must(
 /** Unlike the world's own method, this lets promise-based clients run during the hand-over. */
 async function handOver(
   world: CacheWorld,
-  wish: AdminRequest,
+  adminRequest: AdminRequest,
   meanwhile?: () => Promise<void>,
 ): Promise<void> {
-  const id = world.beginHandOver(wish);
+  const id = world.beginHandOver(adminRequest);
   await meanwhile?.();
   while (!isPlanOver(must(world.plan(id), 'plan'))) await world.sleep(50);
   expect(world.plan(id)?.state).toBe('done');
@@ -81,8 +81,8 @@ test.for(Array.from({ length: seedsToPlay(2, 30) }, (_, i) => i + 1))(
           merging(3, 2),
           merging(1, 3),
         ];
-        for (const wish of wishes) {
-          await handOver(world, wish, async () => {
+        for (const adminRequest of wishes) {
+          await handOver(world, adminRequest, async () => {
             await world.sleep(prng.below(600));
             const machine = prng.pick(cluster.machines);
             cluster.crash(machine, 'kill');
@@ -196,8 +196,8 @@ test('Redis clients are notified of each write, and of nothing else', () => {
     stream.write(encodeRequest(line.split(' ')));
   world.run(1000);
   pushes.length = 0;
-  for (const wish of [splitting(1, 8192), merging(2, 1)]) {
-    world.finish(world.beginHandOver(wish));
+  for (const adminRequest of [splitting(1, 8192), merging(2, 1)]) {
+    world.finish(world.beginHandOver(adminRequest));
     world.ask(['SET', MOVING, 'new']);
     world.run(2000);
     expect(pushes.splice(0).sort()).toEqual([`__:set ${MOVING}`, `invalidate ${MOVING}`]);

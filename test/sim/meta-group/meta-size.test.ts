@@ -8,7 +8,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 import { WORLD } from '../world/loop.js';
 
 const STEP_MS_MAX = 120_000;
-const LOOK_MS = 5;
+const CHECK_INTERVAL_MS = 5;
 /** Voter counts by cluster size, starting at one node. */
 const VOTERS = [1, 1, 3, 3, 5, 5];
 
@@ -20,7 +20,7 @@ class GrowingWorld extends PlainWorld {
   watch(): void {
     const configuration = this.configuration();
     if (configuration !== null) this.check(configuration);
-    this.loop.schedule(WORLD, LOOK_MS, () => this.watch());
+    this.loop.schedule(WORLD, CHECK_INTERVAL_MS, () => this.watch());
   }
 
   private configuration(): Configuration | null {

@@ -15,7 +15,7 @@ class LongLivedWorld extends PlainWorld {
   }
 
   /** Starts the node, and returns the name of the error that rejects it. */
-  refusalOf(machine: Machine): string {
+  rejectionOf(machine: Machine): string {
     machine.endedBy = '';
     this.cluster.start(machine);
     this.until('the end', 10_000, () => (machine.life === null ? null : `${machine.name} runs`));
@@ -41,7 +41,7 @@ test('a node that was removed while it was down is rejected ten years later', ()
   world.write();
   const before = world.look();
   const returned = world.cluster.moveDisk(absent);
-  for (let start = 1; start <= 2; start++) expect(world.refusalOf(returned)).toBe('NODE_REMOVED');
+  for (let start = 1; start <= 2; start++) expect(world.rejectionOf(returned)).toBe('NODE_REMOVED');
   world.run(5_000);
   expect(world.look()).toEqual(before);
   world.checkWriters();

@@ -19,8 +19,8 @@ function move(isBystanderDead: boolean): number {
   const from = holders.find((node) => node !== leader.nodeId) ?? 0;
   if (isBystanderDead) cluster.crash(bystander, 'kill');
   world.run(WAITED_MS);
-  const wish = { action: 'migrate', group: GROUP, from, to: target.nodeId } as const;
-  expect(world.manage(wish)).toMatchObject({ plan: { state: 'running' } });
+  const adminRequest = { action: 'migrate', group: GROUP, from, to: target.nodeId } as const;
+  expect(world.manage(adminRequest)).toMatchObject({ plan: { state: 'running' } });
   return world.until('moved', 100_000, () => {
     const plan = world.look()?.plans.find(({ kind }) => kind === 'migrate');
     return plan?.state === 'done' ? null : JSON.stringify(plan?.moves);

@@ -21,8 +21,13 @@ test('a follower that was down catches up from the snapshot of a new replica tha
 
   cluster.crash(away, 'kill');
   const keys = fill(world); // enough for a checkpoint, which truncates the log
-  const wish = { action: 'migrate', group: GROUP, from: leaving.nodeId, to: newcomer.nodeId } as const;
-  expect(world.manage(wish)).toMatchObject({ plan: { state: 'running' } });
+  const adminRequest = {
+    action: 'migrate',
+    group: GROUP,
+    from: leaving.nodeId,
+    to: newcomer.nodeId,
+  } as const;
+  expect(world.manage(adminRequest)).toMatchObject({ plan: { state: 'running' } });
   world.until('moved', 30_000, () => (world.look()?.plans.at(-1)?.state === 'done' ? null : 'not yet'));
   cluster.crash(leader, 'kill');
   cluster.start(away);

@@ -16,9 +16,9 @@ const MEMORY_BYTES = 96 * 1024 * 1024;
 function start(servers: string, seed: number, leaving = new Set<string>()): PlainWorld {
   const world = new PlainWorld(SHARDS, seed, {
     nodes: servers.length,
-    isUnfounded: true,
-    createNode: (ports, settings, ...told) =>
-      nodeUnderTest(null, { isLeaving: leaving.has(settings.grpc) })(ports, settings, ...told),
+    skipsBootstrap: true,
+    createNode: (ports, settings, ...args) =>
+      nodeUnderTest(null, { isLeaving: leaving.has(settings.grpc) })(ports, settings, ...args),
   });
   world.cluster.machines.forEach((node, i) => restart(world, node, servers.charAt(i), 2));
   return world;

@@ -9,7 +9,7 @@ import type { Machine } from '../world/cluster.js';
 
 const SHARD = 1;
 /** The interval at which a leader checks its own hand-over, allowing for 0.1% clock drift. */
-const LOOK_MS = 5.1;
+const CHECK_INTERVAL_MS = 5.1;
 
 /** Returns the shard's leader, a follower, and a node that has no replica of the shard. */
 function partsOf(world: CountingWorld): { leader: Machine; follower: Machine; other: Machine } {
@@ -38,7 +38,7 @@ function planOf(cluster: ClusterResponse | null, id: number): PlanInfo {
 }
 
 /** Reads a gauge on the coordinator, which is the only node that reports plans. */
-function told(world: CountingWorld, gauge: string): number | undefined {
+function coordinatorGauge(world: CountingWorld, gauge: string): number | undefined {
   return world.gaugesOf(world.leaderOf(0))[gauge];
 }
 
@@ -76,8 +76,8 @@ test('a stalled move counts as active, lags by the length of the log, and is abo
   world.run(1_000);
   const length = world.gaugesOf(leader)[`raft_commit_index ${SHARD}`];
   expect(length).toBeGreaterThan(100);
-  expect(told(world, `migration_lag_entries ${plan}`)).toBe(length);
-  expect(told(world, 'migration_active')).toBe(1);
+  expect(coordinatorGauge(world, `migration_lag_entries ${plan}`)).toBe(length);
+  expect(coordinatorGauge(world, 'migration_active')).toBe(1);
 
   world.manage({ action: 'abort', plan });
   for (const { nodeId } of world.cluster.machines) world.network.healOneWay(nodeId, other.nodeId);
@@ -87,8 +87,8 @@ test('a stalled move counts as active, lags by the length of the log, and is abo
       plan,
     ).state,
   ).toBe('aborted');
-  expect(told(world, 'migration_active')).toBe(0);
-  expect(told(world, `migration_lag_entries ${plan}`)).toBeUndefined();
+  expect(coordinatorGauge(world, 'migration_active')).toBe(0);
+  expect(coordinatorGauge(world, `migration_lag_entries ${plan}`)).toBeUndefined();
   const risen = world.risenSince(before);
   expect(risen).toMatchObject({ migration_total: 1, 'migration_failures_total{aborted}': 1 });
   expect(risen).not.toHaveProperty('migration_success_total');
@@ -145,7 +145,7 @@ test('a move reports the bytes that the new replica received and the write pause
   const late = world.sumOf('write_blocked_during_migration_seconds') * 1000 - pausedMs();
   expect(pausedMs()).toBeGreaterThan(0);
   expect(late).toBeGreaterThanOrEqual(0);
-  expect(late).toBeLessThanOrEqual(LOOK_MS);
+  expect(late).toBeLessThanOrEqual(CHECK_INTERVAL_MS);
 });
 
 test('rebalancing plans are counted by outcome, with their duration', () => {

@@ -148,7 +148,7 @@ test('E76 a target with a full disk fails the move with its own error message, a
 const PAUSE_MS_MAX = 200;
 
 /** The target node of a leadership transfer, or 0 if the machine hasn't paused writes for one. */
-function heirOf({ rafts }: Machine): number {
+function transferTargetOf({ rafts }: Machine): number {
   const raft = rafts.find(({ isTransferring }) => isTransferring);
   const heir = raft?.status().transferTarget;
   return raft?.configuration.homes.find(({ replica }) => replica === heir)?.node ?? 0;
@@ -162,12 +162,12 @@ test('E79 if the transfer target dies while writes are paused, writes resume wit
     const witnesses = new Witnesses(world, 2);
     const id = move(world, ends);
     world.stepUntil('switching', 20_000, () => world.plan(id)?.moves[0]?.phase === 'switching');
-    world.stepUntil('writes are paused', 20_000, () => heirOf(ends.from) > 0);
-    const heir = world.cluster.ofNode(heirOf(ends.from)) as Machine;
+    world.stepUntil('writes are paused', 20_000, () => transferTargetOf(ends.from) > 0);
+    const heir = world.cluster.ofNode(transferTargetOf(ends.from)) as Machine;
     const pausedAtMs = world.loop.now();
     if (isLate) world.stepUntil('taken over', 1_000, () => world.cluster.leaders(GROUP).includes(heir));
     world.cluster.crash(heir, 'kill');
-    world.stepUntil('no pause any more', 2_000, () => heirOf(ends.from) === 0);
+    world.stepUntil('no pause any more', 2_000, () => transferTargetOf(ends.from) === 0);
     expect(world.loop.now() - pausedAtMs).toBeLessThan(PAUSE_MS_MAX + 50);
     world.until('done', 60_000, () =>
       world.plan(id)?.state === 'done' ? null : JSON.stringify(world.plan(id)),

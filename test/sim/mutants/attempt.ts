@@ -70,9 +70,9 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);
     }
-    case 'births': {
-      const { runBirthsArena } = await import('./births-arena.js');
-      return throwing(runBirthsArena);
+    case 'lifecycle': {
+      const { runLifecycleArena } = await import('./lifecycle-arena.js');
+      return throwing(runLifecycleArena);
     }
     case 'disk': {
       const { runDiskArena } = await import('./disk-arena.js');

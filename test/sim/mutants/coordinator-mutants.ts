@@ -11,7 +11,7 @@ const MOVING: ArenaOptions = {
 export const COORDINATOR_MUTANTS: readonly Mutant[] = [
   {
     name: 'map-keeps-its-version',
-    rule: 'a map with other replicas has another version',
+    rule: 'a map with different replicas has a different version',
     arena: MOVING,
     file: 'src/meta/commands.ts',
     find: '  return { state: { ...state, mapVersion, shards }, nodeId: 0 };\n',
@@ -19,7 +19,7 @@ export const COORDINATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'removed-replica-never-asks',
-    rule: 'a node deletes its replica once the meta group confirms that it is no member',
+    rule: 'a node deletes its replica once the meta group confirms that the replica is not a member',
     arena: MOVING,
     file: 'src/node/replicas/lifecycle.ts',
     find: '    for (const [group, removal] of this.possibleRemovals) this.askAbout(group, removal, nowMs);\n',
@@ -27,7 +27,7 @@ export const COORDINATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'janitor-leaves-learners',
-    rule: 'a learner that no plan knows is removed',
+    rule: 'a learner that belongs to no plan is removed',
     arena: MOVING,
     file: 'src/coordinator/planning/janitor.ts',
     find: 'if (orphan.dueMs > nowMs) continue;',

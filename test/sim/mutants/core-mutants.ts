@@ -19,7 +19,7 @@ const SNAPSHOTS: ArenaOptions = { kind: 'core', profile: 'snapshots' };
 const ELECTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'vote-before-persist',
-    rule: 'a vote leaves only once it is durable',
+    rule: 'a vote is sent only once it is durable',
     arena: VOTES,
     file: 'src/raft/election.ts',
     find: 'state.outbox.messagesAfterPersist.push(response);',
@@ -35,7 +35,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'leader-without-own-vote',
-    rule: "a candidate leads only once its own vote is durable, whatever the others' votes",
+    rule: 'a candidate becomes leader only once its own vote is durable, regardless of other votes',
     arena: POWER,
     file: 'src/raft/election.ts',
     find: "if (result === 'pending' || (result === 'won' && !state.votes.has(state.id))) return;",
@@ -43,7 +43,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-twice',
-    rule: 'one vote in a term',
+    rule: 'a replica votes at most once per term',
     arena: VOTES,
     file: 'src/raft/election.ts',
     find: '    state.vote === from ||\n',
@@ -51,7 +51,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-not-saved',
-    rule: 'a vote is a promise that has to be durable, also in a term that is',
+    rule: 'a vote must be made durable even if the term is already durable',
     arena: VOTES,
     file: 'src/raft/raft.ts',
     find: 'return state.term !== state.handedHardState.term || state.vote !== state.handedHardState.vote;',
@@ -59,7 +59,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-forgotten-at-start',
-    rule: 'a replica starts with the vote that it gave',
+    rule: 'a replica remembers its vote after a restart',
     arena: VOTES,
     file: 'src/raft/state.ts',
     find: 'this.vote = hardState.vote;',
@@ -67,7 +67,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'one-vote-elects',
-    rule: 'a majority elects, not one voter of three',
+    rule: 'an election needs a majority, not one of three voters',
     arena: VOTES,
     file: 'src/raft/configuration.ts',
     find: 'const needed = (ids.length >> 1) + 1;',
@@ -75,7 +75,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-for-any-log',
-    rule: 'a vote goes only to a log at least as up to date as the own',
+    rule: 'a replica votes only for a candidate whose log is at least as up to date as its own',
     arena: ALL,
     file: 'src/raft/election.ts',
     find: 'const granted = isFree && !isBound && state.log.isUpToDate(message.lastIndex, message.lastTerm);',
@@ -84,7 +84,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'longer-log-wins',
-    rule: 'of two logs the one with the higher last term is the more up to date, however long the other is',
+    rule: 'the log with the higher last term is more up to date, regardless of length',
     arena: ALL,
     file: 'src/raft/log.ts',
     find: 'return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);',
@@ -92,7 +92,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'prevote-counts-as-vote',
-    rule: 'a granted prevote is no vote',
+    rule: 'a granted prevote is not a vote',
     arena: ALL,
     file: 'src/raft/election.ts',
     find: "  if (message.pre !== (state.role === 'precandidate')) return;\n  const expectedTerm = message.pre && message.granted ? state.term + 1 : state.term;\n  if (message.term !== expectedTerm) return;\n",
@@ -100,7 +100,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'prevote-for-any-log',
-    rule: 'a prevote, too, goes only to a log at least as up to date as the own',
+    rule: "a prevote also requires a log that is at least as up to date as the voter's",
     arena: PREVOTES,
     file: 'src/raft/election.ts',
     find: '!isBound && state.log.isUpToDate(message.lastIndex, message.lastTerm);',
@@ -108,7 +108,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'term-without-entry',
-    rule: 'a leader opens its term with an entry, with which those of earlier terms commit',
+    rule: 'a leader starts its term with an entry, which also commits the entries of earlier terms',
     arena: ALL,
     file: 'src/raft/election.ts',
     find: '  log.append({ index: next, term: state.term, kind: EntryKind.empty, data: EMPTY_BYTES });\n',
@@ -116,7 +116,7 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'leader-keeps-leading',
-    rule: 'a leader that hears of a higher term steps down',
+    rule: 'a leader that sees a higher term steps down',
     arena: ALL,
     file: 'src/raft/dispatch.ts',
     find: '  becomeFollower(state, message.term, isFromLeader(message) ? message.from : 0);\n',
@@ -144,7 +144,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'overwritten-write-counts',
-    rule: 'a write that was overwritten in memory vouches for nothing when it is done (log.ts)',
+    rule: "a completed write doesn't make entries durable that were since overwritten in memory (log.ts)",
     arena: SLOW,
     file: 'src/raft/log.ts',
     find: '    this.ledger.clamp(index - 1);\n',
@@ -159,7 +159,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'commit-by-one',
-    rule: 'an entry commits on a majority, not on the furthest replica',
+    rule: 'an entry commits once a majority has it, not just the most advanced replica',
     arena: ALL,
     file: 'src/raft/configuration.ts',
     find: 'return scratch[(count - 1) >> 1] as number;',
@@ -167,7 +167,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'learner-counts',
-    rule: 'learners never count for a quorum',
+    rule: 'learners never count toward a quorum',
     arena: ALL,
     file: 'src/raft/configuration.ts',
     find: 'const incoming = majorityNumber(configuration.voters, numberOf);',
@@ -176,7 +176,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'commit-older-term',
-    rule: 'only an entry of the own term commits by counting (figure 8)',
+    rule: "only an entry of the leader's own term commits by counting replicas (figure 8)",
     arena: MAJORITIES,
     file: 'src/raft/replication.ts',
     find: ' || log.termAt(index) !== state.term',
@@ -199,7 +199,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'append-commits-unmatched',
-    rule: 'an append commits no further than the entries that it vouches for',
+    rule: 'an append commits only entries that it has shown to match',
     arena: ALL,
     file: 'src/raft/replication.ts',
     find: 'log.commitTo(Math.min(message.commit, agreed));',
@@ -207,7 +207,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'append-without-check',
-    rule: 'an append fits only behind the entry that it names',
+    rule: 'an append is accepted only if its previous entry matches the log',
     arena: ALL,
     file: 'src/raft/replication.ts',
     find: 'if (prevIndex >= log.commit && !log.matches(prevIndex, message.prevTerm)) {',
@@ -215,7 +215,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'old-append-cuts',
-    rule: 'an append cuts the log only at a conflict: an old one must not take back what was acknowledged',
+    rule: "an append truncates the log only at a conflict, so a stale append can't remove acknowledged entries",
     arena: ALL,
     file: 'src/raft/replication.ts',
     find: 'if (entry.index > log.lastIndex || log.termAt(entry.index) !== entry.term) {',
@@ -223,7 +223,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'old-leader-is-heard',
-    rule: 'an append of an older term is not acted on',
+    rule: 'an append from an older term is ignored',
     arena: READS,
     file: 'src/raft/dispatch.ts',
     find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
@@ -232,7 +232,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'apply-before-commit',
-    rule: 'only what is committed is applied',
+    rule: 'only committed entries are applied',
     arena: ALL,
     file: 'src/raft/log.ts',
     find: 'return Math.min(this.commit, this.persisted);',
@@ -240,7 +240,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'apply-before-persist',
-    rule: 'nothing is applied that this replica could lose',
+    rule: 'a replica applies no entry that it could still lose',
     arena: ALL,
     file: 'src/raft/log.ts',
     find: 'return Math.min(this.commit, this.persisted);',
@@ -259,7 +259,7 @@ const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-by-old-round',
-    rule: 'a read is confirmed only by a round that began after it came',
+    rule: 'a read is confirmed only by a round that began after the read arrived',
     arena: READS,
     file: 'src/raft/read-state.ts',
     find: 'this.rounds.push({ number: this.lastNumber, index, contexts: this.pending, remotes });',
@@ -275,7 +275,7 @@ const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-outlives-leadership',
-    rule: 'reads of a lost leadership are not answered by a later one',
+    rule: 'reads from a lost leadership are not served in a later term',
     arena: READS,
     file: 'src/raft/election.ts',
     find: '  state.reads.abort(state.leader, state.outbox.reads);\n',
@@ -283,7 +283,7 @@ const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-round-of-other-term',
-    rule: "a round is confirmed only by a member whose term is the round's",
+    rule: "only a member in the round's term can confirm a round",
     arena: READS,
     file: 'src/raft/dispatch.ts',
     find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
@@ -295,7 +295,7 @@ const READ_MUTANTS: readonly Mutant[] = [
 const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
     name: 'old-snapshot-accepted',
-    rule: 'a snapshot that is behind what is committed is not installed',
+    rule: 'a snapshot that is older than the commit index is not installed',
     arena: SNAPSHOTS,
     file: 'src/raft/replication.ts',
     find: '} else if (index > log.commit) {',
@@ -310,7 +310,7 @@ const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-drops-the-tail',
-    rule: 'a snapshot that the log has leaves the entries behind it: they may be acknowledged',
+    rule: 'a snapshot that matches the log keeps the later entries, because they may have been acknowledged',
     arena: SNAPSHOTS,
     file: 'src/raft/replication.ts',
     find: '  if (log.matches(index, term)) {\n',
@@ -318,7 +318,7 @@ const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-ack-beyond',
-    rule: 'a snapshot acknowledges what it holds, not what stands behind it in the log',
+    rule: 'a snapshot is acknowledged only up to its own index, not for later log entries',
     arena: SNAPSHOTS,
     file: 'src/raft/replication.ts',
     find: '  acknowledgeAppend(state, message.from, log.commit);\n',
@@ -329,7 +329,7 @@ const SNAPSHOT_MUTANTS: readonly Mutant[] = [
 const SUSPECT_MUTANTS: readonly Mutant[] = [
   {
     name: 'suspect-votes',
-    rule: 'a replica that may have lost what it promised never votes',
+    rule: 'a replica that may have lost its votes or acknowledged entries never votes',
     arena: SUSPECTS,
     file: 'src/raft/election.ts',
     find: '  if (state.options.suspect) return;\n  const { from, pre } = message;\n',
@@ -337,7 +337,7 @@ const SUSPECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'suspect-acknowledges',
-    rule: 'a replica that may have lost its term acknowledges nothing: it may have promised otherwise',
+    rule: 'a replica that may have lost its term acknowledges nothing, because it may have voted in a later term',
     arena: SUSPECTS,
     file: 'src/raft/replication.ts',
     find: '  if (state.options.suspect) return;\n  const { log } = state;\n  const { prevIndex,',
@@ -364,7 +364,7 @@ const SUSPECT_MUTANTS: readonly Mutant[] = [
 const MEMBER_MUTANTS: readonly Mutant[] = [
   {
     name: 'joint-commit-by-the-new',
-    rule: 'under a joint configuration an entry commits on both majorities, the old one too',
+    rule: 'in a joint configuration, a commit needs both the old and the new majority',
     arena: MEMBERS,
     file: 'src/raft/configuration.ts',
     find: '  if (configuration.outgoing.length === 0) return incoming;\n  return Math.min(',
@@ -372,7 +372,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'joint-election-by-the-new',
-    rule: 'under a joint configuration both majorities elect',
+    rule: 'in a joint configuration, an election needs both majorities',
     arena: MEMBERS,
     file: 'src/raft/configuration.ts',
     find: '  if (configuration.outgoing.length === 0) return incoming;\n  const outgoing',
@@ -380,7 +380,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'highest-id-forgotten',
-    rule: 'an id of a replica is used once: the highest one is kept although its replica is gone',
+    rule: 'a replica id is never reused, so the highest id is kept after its replica is removed',
     arena: MEMBERS,
     file: 'src/raft/configuration.ts',
     find: '    Math.max(current.highestId, supersedes.highestId),\n  );',
@@ -388,7 +388,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'change-behind-a-change',
-    rule: 'one change of members at a time',
+    rule: 'only one membership change runs at a time',
     arena: MEMBERS,
     file: 'src/raft/reconfiguration.ts',
     find: 'if (isJoint(configuration) || log.applied < state.changeIndex)\n    return',
@@ -396,7 +396,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'removed-is-heard',
-    rule: 'a replica that was removed has no say',
+    rule: 'messages from a removed replica have no effect',
     arena: MEMBERS,
     file: 'src/raft/dispatch.ts',
     find: "  if (!wasMember || !isBehind) return 'unknown_sender';\n  if (message.type !== 'removed') notifyRemoved(state, message);\n  return 'removed_replica';\n",
@@ -405,7 +405,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'newcomer-hears-nobody',
-    rule: 'who knows a newer configuration is heard, also by one whose own does not name it',
+    rule: "a sender with a newer configuration is accepted, even if the receiver's configuration omits it",
     arena: MEMBERS,
     file: 'src/raft/dispatch.ts',
     find: '  if (message.configurationVersion > configuration.version) return null;\n',
@@ -416,7 +416,7 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
 const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'lease-promise-of-a-term',
-    rule: 'who promised patience votes for nobody else, also in a term that it came to otherwise',
+    rule: 'a replica that granted a lease votes for no other candidate, even after its term has changed',
     arena: LEASES,
     file: 'src/raft/election.ts',
     find: 'const isBound = !message.transfer && state.lease?.isPromised === true;',
@@ -424,7 +424,7 @@ const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lease-promise-to-others-alone',
-    rule: 'who promised patience does not campaign itself',
+    rule: 'a replica that granted a lease does not campaign',
     arena: LEASES,
     file: 'src/raft/election.ts',
     find: '  if (!transfer && state.lease?.isPromised === true) return;\n',
@@ -432,7 +432,7 @@ const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lease-promise-of-a-sole-voter',
-    rule: 'who promised patience does not campaign itself, also when nobody else has to be asked any more',
+    rule: 'a replica that granted a lease does not campaign, even if it needs no other votes',
     arena: PAIRS,
     file: 'src/raft/election.ts',
     find: 'if (!transfer && state.lease?.isPromised === true) return;\n',
@@ -443,7 +443,7 @@ const LEASE_MUTANTS: readonly Mutant[] = [
 const SLEEP_MUTANTS: readonly Mutant[] = [
   {
     name: 'proposal-wakes-nobody',
-    rule: 'a proposal wakes its leader: what it sends may have to be sent again',
+    rule: 'a proposal wakes a quiesced leader, because its messages may have to be resent',
     arena: ALL,
     file: 'src/raft/replication.ts',
     find: '  wake(state, false);\n',
@@ -451,7 +451,7 @@ const SLEEP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'append-wakes-nobody',
-    rule: 'a follower that is sent entries sleeps no more',
+    rule: 'a quiesced follower wakes when it receives entries',
     arena: ALL,
     file: 'src/raft/quiescence.ts',
     find: "    case 'append':\n    case 'read_round':\n    case 'snapshot':\n",

@@ -6,7 +6,7 @@ const DISK: ArenaOptions = { kind: 'disk' };
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: 'entry-without-crc',
-    rule: 'an entry whose checksum is wrong is never handed out',
+    rule: 'an entry with a wrong checksum is never returned',
     arena: DISK,
     file: 'src/codec/disk/entry-pack.ts',
     find: '    if (crc32(key, crc) !== readU32(head, 0)) return false;\n',
@@ -14,7 +14,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'batch-without-crc',
-    rule: 'a torn or damaged batch of the journal is never replayed',
+    rule: 'a torn or corrupt journal batch is never replayed',
     arena: DISK,
     file: 'src/codec/disk/journal.ts',
     find: '    if (crc32(file.subarray(at + LENGTH_AT, end)) !== readU32(file, at + CRC_AT)) continue;\n',
@@ -31,7 +31,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'write-without-fsync',
-    rule: 'what is called durable was fsynced',
+    rule: 'data is reported as durable only after an fsync',
     arena: DISK,
     file: 'src/storage/log/journal.ts',
     find: "sync ? 'synced' : 'update'",
@@ -39,7 +39,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'segment-reused-early',
-    rule: 'a segment of the journal is reused only after its drain is durable',
+    rule: 'a journal segment is reused only after its drain is durable',
     arena: DISK,
     file: 'src/storage/log/drains.ts',
     find: '    const { position } = journal;\n',
@@ -47,7 +47,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'state-before-entries',
-    rule: 'the state names entries only once they are durable',
+    rule: 'the state refers to entries only once they are durable',
     arena: DISK,
     file: 'src/storage/log/drains.ts',
     find: '      (next) => generations.write(placed, next),\n      (next) => state.write(changes, batch, next),\n',
@@ -81,7 +81,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'drain-inside-batch',
-    rule: 'a drain has no change of a batch that was not flushed',
+    rule: 'a drain includes no change from an unflushed batch',
     arena: DISK,
     file: 'src/storage/log/log-writer.ts',
     find: 'drains.isBusy || this.open.bytes > 0',
@@ -97,7 +97,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'state-checksum-ignored',
-    rule: 'a drain that LevelDB dropped makes every replica of the node suspect',
+    rule: "a drain that LevelDB dropped makes all of the node's replicas suspect",
     arena: DISK,
     file: 'src/storage/log/state-store.ts',
     find: 'mark.checksum !== this.checksum',
@@ -105,7 +105,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'damage-taken-for-torn-tail',
-    rule: 'a missing batch is damage if a later one says that it was durable',
+    rule: 'a missing batch counts as corruption if a later batch shows that it was durable',
     arena: DISK,
     file: 'src/storage/log/recovery.ts',
     find: 'journal.batches.at(-1)?.durable ?? 0',
@@ -139,7 +139,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'replaced-suffix-stays',
-    rule: 'what replaces a suffix deletes all of it: no dead entry comes back',
+    rule: 'replacing a log suffix deletes all of it, so that no discarded entry reappears',
     arena: DISK,
     file: 'src/storage/log/run-table.ts',
     find: '    this.state.delete(this.records.key);\n',

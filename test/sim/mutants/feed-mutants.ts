@@ -10,7 +10,7 @@ const SNAPSHOTS: ArenaOptions = {
 export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'feed-overrun-not-told',
-    rule: 'a reader whose next event is gone is told so',
+    rule: 'a reader is notified if its next event is no longer available',
     arena: SNAPSHOTS,
     file: 'src/kv/feed/feed.ts',
     find: 'from.index < window.baseIndex || from.version < this.baseVersion)',
@@ -18,7 +18,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'feed-goes-on-over-snapshot',
-    rule: 'events before a snapshot are not told as those behind it',
+    rule: 'events from before a snapshot are not reported as events after it',
     arena: SNAPSHOTS,
     file: 'src/kv/feed/feed.ts',
     find: '    this.window.clear(index);\n    this.termFrom.length',
@@ -26,7 +26,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'feed-calls-nobody',
-    rule: 'a reader at the end is called when there is more',
+    rule: 'a reader at the end of the feed is woken when there are new events',
     arena: { kind: 'node', faults: ['transfer', 'crash'] },
     file: 'src/group/entry-applier.ts',
     find: '      feed.afterSlice();\n',

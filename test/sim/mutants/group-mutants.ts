@@ -11,7 +11,7 @@ const SLEEP: ArenaOptions = { kind: 'group', profile: 'sleep' };
 export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     name: 'rolled-back-called-done',
-    rule: 'a write whose entry was rolled back is not called done',
+    rule: 'a write whose entry was rolled back is not reported as successful',
     arena: CONFLICTS,
     file: 'src/group/writes/write-queue.ts',
     find: "      refuseBatch(first.batch, 'NOT_LEADER', 0);\n",
@@ -20,7 +20,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'reply-of-another-entry',
-    rule: 'who waits for an index is answered only by the entry of its own term',
+    rule: 'a request that waits for an index is completed only by an entry of its own term',
     arena: CONFLICTS,
     file: 'src/group/writes/write-queue.ts',
     find: 'if (first.index === index && first.term === term) return first.batch;',
@@ -28,7 +28,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'hosts-read-without-quorum',
-    rule: 'a read waits until a quorum confirms its leader: also on hosts, where a deposed one hears of it soon',
+    rule: 'a read waits until a quorum confirms its leader, even on hosts, where a deposed leader finds out quickly',
     arena: CONFLICTS,
     file: 'src/raft/read-index.ts',
     find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);',
@@ -44,7 +44,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-overtaken-by-write',
-    rule: 'a write is not applied before reads that were asked earlier on its connection',
+    rule: 'a write is not applied before earlier reads on its connection',
     arena: EXPIRY,
     file: 'src/group/reads.ts',
     find: '    if (barrier === 0) return false;\n    return this.reads.hasAnyUpTo(barrier)',
@@ -52,7 +52,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'gone-without-time-entry',
-    rule: 'a read sees an item as gone only once the log reached its expiry: a later leader may have a slower clock',
+    rule: "a read sees an item as expired only once the log has reached its expiry, because a later leader's clock may be behind",
     arena: EXPIRY,
     file: 'src/kv/state/shard-state.ts',
     find: '    if (expiryMs <= nowMs) this.needsTime = true;\n    return true;\n',
@@ -60,7 +60,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'dead-leader-wakes-nobody',
-    rule: 'a node that is not heard any more wakes the sleeping groups that it led',
+    rule: 'when a node becomes unreachable, the quiesced groups that it led wake up',
     arena: SLEEP,
     file: 'src/host/quiescence.ts',
     find: '          this.onLeadershipsEnded(event.node, event.groups);\n',
@@ -68,7 +68,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'return-wakes-nobody',
-    rule: 'a node that is heard again wakes the sleeping groups that have a member there',
+    rule: 'when a node becomes reachable again, the quiesced groups with a member on it wake up',
     arena: SLEEP,
     file: 'src/host/quiescence.ts',
     find: '          this.wakeLeaders((replica) => hasMemberOn(replica, event.node));\n',

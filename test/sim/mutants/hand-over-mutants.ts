@@ -35,7 +35,7 @@ const COMPARISON: Edit = {
 export const HAND_OVER_MUTANTS: readonly Mutant[] = [
   {
     name: 'no-seal',
-    rule: 'a sealed source refuses the keys that it hands over',
+    rule: 'a sealed source rejects commands on the keys that it hands over',
     arena: BUSY,
     file: STATE,
     find: 'return !this.handOver.isSealed || !this.isSealedKey(database, bytes, start, end);',
@@ -75,7 +75,7 @@ export const HAND_OVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'strays-are-listed',
-    rule: 'SCAN and KEYS hide strays',
+    rule: 'SCAN and KEYS hide stray keys',
     arena: SLOW,
     file: 'src/kv/commands/keyspace.ts',
     find: 'isWanted && !state.isStray(database, found) &&',
@@ -83,7 +83,7 @@ export const HAND_OVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'strays-are-counted',
-    rule: 'DBSIZE leaves out strays',
+    rule: 'DBSIZE excludes stray keys',
     arena: SLOW,
     file: 'src/kv/commands/keyspace.ts',
     find: ' - c.state.handOver.strays.keysIn(c.state.database)',
@@ -91,7 +91,7 @@ export const HAND_OVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lower-epoch-unseals',
-    rule: 'a shard ignores the ownership of a lower epoch',
+    rule: 'a shard ignores an ownership change from a lower epoch',
     arena: BUSY,
     file: COMMANDS,
     find: 'if (ownership.epoch > state.ownership.epoch)',
@@ -115,7 +115,7 @@ export const HAND_OVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'flush-leaves-copy',
-    rule: 'a flush of keys that were copied ends the attempt',
+    rule: 'flushing keys that were already copied aborts the attempt',
     arena: SLOW,
     file: 'src/kv/state/key-sender.ts',
     find: '    if (this.isInvolved[database] === true) this.close();\n',

@@ -1,11 +1,11 @@
 /** All mutants. */
-import { BIRTH_MUTANTS } from './birth-mutants.js';
 import { COORDINATOR_MUTANTS } from './coordinator-mutants.js';
 import { CORE_MUTANTS } from './core-mutants.js';
 import { DISK_MUTANTS } from './disk-mutants.js';
 import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
 import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
+import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
@@ -16,7 +16,7 @@ import { WORK_MUTANTS } from './work-mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
-  ...BIRTH_MUTANTS,
+  ...LIFECYCLE_MUTANTS,
   ...COORDINATOR_MUTANTS,
   ...DISK_MUTANTS,
   ...GROUP_MUTANTS,

@@ -23,7 +23,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-applied-twice-at-start',
-    rule: 'a start goes on behind the checkpoint that it loaded',
+    rule: 'a restart resumes after the checkpoint that it loaded',
     arena: { kind: 'node', faults: ['crash', 'crash_all', 'stop'] },
     file: 'src/node/replicas/recovery.ts',
     find: 'const appliedIndex = loaded?.index ?? (stateLost ? recovered.truncatedIndex : 0);',
@@ -31,7 +31,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'checkpoint-of-another-index',
-    rule: 'a checkpoint says which entry its state stands at',
+    rule: 'a checkpoint records the index of its last applied entry',
     arena: { kind: 'node', faults: ['crash', 'crash_all', 'stop'] },
     file: 'src/group/snapshots/replica-checkpoints.ts',
     find: '    const index = replica.appliedIndex;\n',
@@ -55,7 +55,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'node-applies-before-commit',
-    rule: 'a client is told of a write only once it is committed',
+    rule: 'a write is acknowledged to the client only once it is committed',
     arena: { kind: 'node', faults: ['isolate_leader', 'partition', 'crash'] },
     file: 'src/raft/log.ts',
     find: 'return Math.min(this.commit, this.persisted);',
@@ -66,7 +66,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
 const TIME_MUTANTS: readonly Mutant[] = [
   {
     name: 'expiry-by-local-clock',
-    rule: 'time in apply is the stamp in the entry, on all replicas alike',
+    rule: 'all replicas apply an entry with the timestamp in the entry',
     arena: { kind: 'node', faults: ['clock', 'crash'] },
     file: 'src/group/entry-applier.ts',
     find: '      replica.machine.apply(index, term, data, batch === null ? null : this);\n',
@@ -86,7 +86,7 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'unknown-called-refused',
-    rule: 'a write that may have been appended is never called refused',
+    rule: 'a write that may have been appended is never reported as rejected',
     arena: { kind: 'node', faults: ['bad_network', 'crash', 'isolate_leader'] },
     file: 'src/gateway/gateway.ts',
     find: '    if (this.sessionWrites.onLost(row)) return;\n',
@@ -97,7 +97,7 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
 const STATE_MUTANTS: readonly Mutant[] = [
   {
     name: 'compare-without-version',
-    rule: 'a comparison by version holds only for that version',
+    rule: 'a version comparison succeeds only for that version',
     arena: ANY,
     file: 'src/kv/commands/strings.ts',
     find: '  if (version !== expected) return putCompared(c, false, version);\n  putCompared',
@@ -105,7 +105,7 @@ const STATE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'version-starts-again',
-    rule: 'versions of a key never come back, also not after a deletion',
+    rule: "a key's versions are never reused, even after a deletion",
     arena: ANY,
     file: 'src/kv/state/shard-state.ts',
     find: '    this.lastVersion++;\n    this.onChange(kind, this.found, name);',

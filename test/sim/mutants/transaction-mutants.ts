@@ -65,7 +65,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'no-shared-locks',
-    rule: 'a read that locks keeps writers out',
+    rule: 'a locking read blocks writers',
     arena: BUSY,
     ...BLOCKS,
     replace: 'return holders >= WRITER;',
@@ -80,7 +80,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lane-overtakes',
-    rule: 'a command that waits for a lock holds up the later ones of its connection',
+    rule: 'a command that waits for a lock delays later commands on its connection',
     arena: scenario('othersPass'),
     file: 'src/group/lock-queue.ts',
     find: 'if (lane !== NO_LANE) backlogs.set(lane, 1);',
@@ -96,7 +96,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'no-floor',
-    rule: 'the home refuses a decide after it has answered a resolve',
+    rule: 'the home shard rejects a decide after it has responded to a resolve',
     arena: BUSY,
     file: PARTS,
     find: 'if (!isCommitted) transactions.raiseFloor(id.sequence);',
@@ -163,7 +163,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'parallel-attempt-waits',
-    rule: 'only an attempt that goes by ascending shard id waits',
+    rule: 'only an attempt that locks in ascending shard id order may wait',
     arena: scenario('oppositeOrders'),
     file: DRIVER,
     find: 'const prepareHead = waits ?',
@@ -171,7 +171,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'finish-at-present-time',
-    rule: 'a part runs again at the time of its prepare',
+    rule: 'a part is rerun with the timestamp of its prepare',
     arena: scenario('readOnly'),
     file: PARTS,
     find: 'yield* this.runAt(prepared, new CommittedKeys',
@@ -179,7 +179,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'finish-refused',
-    rule: 'no limit refuses a committed part',
+    rule: 'no limit rejects a committed part',
     arena: scenario('readOnly'),
     file: PARTS,
     find: 'state.readOnly.isOn && !c.ignoresLimits && ',
@@ -221,7 +221,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'cut-not-compared',
-    rule: 'a cut counts only if no shard has moved between its two rounds',
+    rule: 'a cut is valid only if no shard has advanced between its two rounds',
     arena: { kind: 'backup' },
     file: CUT_TAKER,
     find: 'if (now?.index !== position.index || now.term !== position.term)',

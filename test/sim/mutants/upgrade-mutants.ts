@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.js';
 export const UPGRADE_MUTANTS: readonly Mutant[] = [
   {
     name: 'version-raised-by-build',
-    rule: 'a shard gets to a version by an entry of its log, not by the build that applies it',
+    rule: "a shard's version changes through a log entry, not because of the build that applies the log",
     arena: { kind: 'upgrade' },
     file: 'src/node/replicas/replica-loader.ts',
     find: 'const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;',

@@ -54,7 +54,7 @@ export function judgeNodeRun(failure: string): Catch | null {
 const RULES_BROKEN = [
   'RaftViolation',
   'GroupViolation',
-  'BirthViolation',
+  'LifecycleViolation',
   'DiskViolation',
   'WitnessViolation',
 ];

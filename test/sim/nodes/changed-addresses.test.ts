@@ -30,7 +30,7 @@ function restartElsewhere(
   for (const { machine, addresses } of plans) if (addresses !== null) cluster.readdress(machine, addresses);
   for (const machine of cluster.machines) {
     const seed = seedOf(machine);
-    if (seed !== null) cluster.tellSeeds(machine, [seed]);
+    if (seed !== null) cluster.setSeeds(machine, [seed]);
   }
   for (const machine of cluster.machines) cluster.start(machine);
 }

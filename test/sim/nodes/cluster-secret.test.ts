@@ -16,8 +16,8 @@ const STRANGER: Instance = {
   profile: { bootNumber: 1, nonce: 'n', labels: [], weight: 100 },
 };
 
-function begin(seed: number, isUnfounded = false, network = new GuardedNetwork(FIRST_TOKEN)) {
-  const world = new DoctorWorld(1, seed, { createNode: network.createNode, isUnfounded });
+function begin(seed: number, skipsBootstrap = false, network = new GuardedNetwork(FIRST_TOKEN)) {
+  const world = new DoctorWorld(1, seed, { createNode: network.createNode, skipsBootstrap });
   const { cluster } = world;
   const call = <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']) => {
     let answer: ControlMethods[M]['response'] | string | null = null;

@@ -212,7 +212,7 @@ test(
   () => {
     fc.assert(
       fc.property(fc.array(oddCall, { minLength: 20, maxLength: 60 }), (calls) => {
-        const world = new PlainWorld(SHARDS, 154, { isUnfounded: true });
+        const world = new PlainWorld(SHARDS, 154, { skipsBootstrap: true });
         world.run(1_000);
         send(world, calls, { clusterId: '', term: 0, version: 0 });
       }),
@@ -249,17 +249,23 @@ test(
   'E133 a server that waits for a cluster remembers a bounded number of others',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new PlainWorld(SHARDS, 156, { isUnfounded: true });
+    const world = new PlainWorld(SHARDS, 156, { skipsBootstrap: true });
     world.run(1_000);
     const client = world.network.control(world.loop.owner()).client;
     const address = world.cluster.machines[0]?.settings.grpc ?? '';
-    let told = 0;
+    let waitingCount = 0;
     for (let i = 0; i < 1_500; i++) {
       const hello = { from: makeInstance(1_000 + i), clusterId: '' };
-      client.call(address, 'hello', hello, CALL_MS, (_, response) => (told = response?.waiting.length ?? 0));
+      client.call(
+        address,
+        'hello',
+        hello,
+        CALL_MS,
+        (_, response) => (waitingCount = response?.waiting.length ?? 0),
+      );
     }
     world.run(100);
-    expect(told).toBeGreaterThan(900);
-    expect(told).toBeLessThanOrEqual(1_001);
+    expect(waitingCount).toBeGreaterThan(900);
+    expect(waitingCount).toBeLessThanOrEqual(1_001);
   },
 );

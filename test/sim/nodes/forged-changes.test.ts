@@ -15,14 +15,14 @@ const OPTIONS = { shards: SHARDS, feed: { bytesMax: 4096, eventsMax: 8 } };
 const FIRST_ID_AT = 14;
 
 /** Delivers the frame to each node from each other node. */
-function tellAll({ cluster, network }: CacheWorld, frame: Uint8Array): void {
+function sendToAll({ cluster, network }: CacheWorld, frame: Uint8Array): void {
   for (const to of cluster.machines) {
     const peers = must(
       network.peerWorld.all.find(({ owner }) => owner === to.life?.owner),
       'peers',
     );
     for (const from of cluster.machines)
-      if (from !== to) peers.hearForged(from.nodeId, 'forward', frame.slice());
+      if (from !== to) peers.deliverForged(from.nodeId, 'forward', frame.slice());
   }
 }
 
@@ -60,7 +60,7 @@ test(
         const command = forgedCommand(prng);
         frame.add(1_000_000 + 20 * round + i, prng.below(SHARDS + 2), 0, 1000, command, 0, command.length);
       }
-      tellAll(world, frame.finish());
+      sendToAll(world, frame.finish());
       await world.sleep(10);
     }
     expect(answers).toBeGreaterThan(50);
@@ -85,7 +85,7 @@ test(
       response.begin(1);
       response.add(new DataView(frame.slice().buffer).getUint32(FIRST_ID_AT), result.take());
       // Arrives before the real result, which takes a round trip.
-      void world.sleep(0).then(() => tellAll(world, response.finish()));
+      void world.sleep(0).then(() => sendToAll(world, response.finish()));
     };
     const watch = cache.watch({ prefix: 'k' });
     while (forged < 10) await watch.ready();

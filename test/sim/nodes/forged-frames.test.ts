@@ -55,7 +55,11 @@ test('E146 a vote request with the maximum term is ignored, and every node can r
           lastIndex: 99,
           lastTerm: 99,
         });
-        peersOf(world, machine).hearForged(other.nodeId, 'raft', raftFrame(world, other.nodeId, group, vote));
+        peersOf(world, machine).deliverForged(
+          other.nodeId,
+          'raft',
+          raftFrame(world, other.nodeId, group, vote),
+        );
       }
     }
   }
@@ -101,7 +105,7 @@ test('E100 E146 arbitrary input on the peer port crashes no node, and all nodes 
       const to = prng.pick(cluster.machines);
       const from = prng.pick(cluster.machines.filter((machine) => machine !== to));
       const { channel, bytes } = forger.draw();
-      peersOf(world, to).hearForged(from.nodeId, channel, bytes);
+      peersOf(world, to).deliverForged(from.nodeId, channel, bytes);
       world.run(prng.below(20));
     }
     for (const machine of cluster.machines) {

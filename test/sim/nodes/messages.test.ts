@@ -115,8 +115,8 @@ test('subscribers receive each message at most once and in order, and miss none 
   world.run(2_000);
   const before = publisher.sent;
   world.run(100);
-  for (const { heard } of subscribers) {
-    expect(heard.slice(0, before)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
+  for (const { receivedNumbers } of subscribers) {
+    expect(receivedNumbers.slice(0, before)).toEqual(Array.from({ length: before }, (_, i) => i + 1));
   }
   world.network.cut(1, 2);
   world.run(5_000);
@@ -126,8 +126,8 @@ test('subscribers receive each message at most once and in order, and miss none 
   world.run(2_000);
   publisher.stop();
   world.run(1_000);
-  for (const { heard } of subscribers) {
-    expect(heard).toEqual([...new Set(heard)].sort((a, b) => a - b));
-    expect(heard.filter((number) => number > healed)).toHaveLength(publisher.sent - healed);
+  for (const { receivedNumbers } of subscribers) {
+    expect(receivedNumbers).toEqual([...new Set(receivedNumbers)].sort((a, b) => a - b));
+    expect(receivedNumbers.filter((number) => number > healed)).toHaveLength(publisher.sent - healed);
   }
 });

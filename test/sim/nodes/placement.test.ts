@@ -121,9 +121,9 @@ const CRASHES = (['begun', 'copying', 'committed'] as const).flatMap((step) =>
 test.each(CRASHES)('E217 after a crash of %s when a placement is %s, all keys arrive', (victim, step) => {
   const kvs: Kv[] = [];
   const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
-    nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
-      kvs.push(told[0]);
-      onKv?.(...told);
+    nodeUnderTest(null)(ports, settings, onRaft, (...args) => {
+      kvs.push(args[0]);
+      onKv?.(...args);
     });
   const world = new BackupWorld(3, 4, undefined, { createNode });
   const coordinator = world.leaderOf(META_GROUP);

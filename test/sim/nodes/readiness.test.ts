@@ -11,7 +11,7 @@ import type { Machine } from '../world/cluster.js';
 const REST_MS = 20_000;
 /** Ten election timeouts, plus the time to declare a node dead. */
 const NOTICED_MS_MAX = 8_000;
-const LOOK_MS = 50;
+const CHECK_INTERVAL_MS = 50;
 
 class WatchedWorld extends PlainWorld {
   status(machine: Machine): NodeStatus {
@@ -31,7 +31,7 @@ class WatchedWorld extends PlainWorld {
   stayReady(ms: number, except: Machine | null = null): void {
     const endMs = this.loop.now() + ms;
     while (this.loop.now() < endMs) {
-      this.run(LOOK_MS);
+      this.run(CHECK_INTERVAL_MS);
       for (const machine of this.cluster.machines) {
         if (machine.life === null || machine === except) continue;
         const { missing, unserved } = this.status(machine);

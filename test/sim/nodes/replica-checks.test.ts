@@ -9,7 +9,7 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARD = 1;
-const FOUND_MS_MAX = 30_000;
+const DETECTED_MS_MAX = 30_000;
 
 /** Creates one shard with some keys. Its replicas are compared every second, and rehashed in every third comparison. */
 function filled(seed: number): PlainWorld {
@@ -46,7 +46,7 @@ function isInconsistent({ life }: Machine): boolean {
  */
 function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
   const { machines } = world.cluster;
-  world.until('rebuilt', FOUND_MS_MAX, () => {
+  world.until('rebuilt', DETECTED_MS_MAX, () => {
     const isNew = (replica?: ReplicaStatus): boolean =>
       replica !== undefined && replica.replica > 3 && replica.configuration.voters.includes(replica.replica);
     const replicas = odd.map((machine) => replicaOn(world, machine));
@@ -91,7 +91,7 @@ test('after a bit flip on the leader while clients write, the leader steps down 
   const leader = world.leaderOf(SHARD);
   flipValueBit(tableOf(leader), 'item-17');
   expect(askRedis(world, leader, ['GET', 'item-17'])).toBe('value-16');
-  world.until('fenced', FOUND_MS_MAX, () => (fenced(world).includes(1) ? null : 'not yet'));
+  world.until('fenced', DETECTED_MS_MAX, () => (fenced(world).includes(1) ? null : 'not yet'));
   world.run(2_000);
   world.checkWriters();
   for (const writer of world.writers) writer.stop();
@@ -131,7 +131,7 @@ test('while a node is down, a divergent replica is only reported and the shard k
   const leader = world.leaderOf(SHARD);
   world.cluster.crash(down, 'kill');
   flipValueBit(tableOf(odd), 'item-17');
-  world.until('reported', FOUND_MS_MAX, () => (isInconsistent(leader) ? null : 'not yet'));
+  world.until('reported', DETECTED_MS_MAX, () => (isInconsistent(leader) ? null : 'not yet'));
   world.run(10_000);
   expect(fenced(world)).toEqual([0, 0, 0]);
   expect(askRedis(world, leader, ['SET', 'other', 'value'])).toBe('OK');

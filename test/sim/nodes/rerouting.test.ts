@@ -165,9 +165,9 @@ class HandOverWorld extends BackupWorld {
     private readonly kvs: Kv[] = [],
   ) {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
-      nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
-        kvs.push(told[0]);
-        onKv?.(...told);
+      nodeUnderTest(null)(ports, settings, onRaft, (...args) => {
+        kvs.push(args[0]);
+        onKv?.(...args);
       });
     super(2, seed, undefined, { createNode });
   }

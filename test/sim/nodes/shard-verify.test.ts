@@ -28,7 +28,7 @@ const SHARD = 1;
 const KEYS = 300;
 
 /** Ignores all events, for tests that make replicas diverge on purpose. */
-const INDIFFERENT: ReplicaObserver = {
+const IGNORING_OBSERVER: ReplicaObserver = {
   onRole: () => undefined,
   onAppend: () => undefined,
   onCommit: () => undefined,
@@ -70,7 +70,7 @@ class VerifyWorld {
           },
         });
       },
-      checkers ?? INDIFFERENT,
+      checkers ?? IGNORING_OBSERVER,
       {
         nodes,
         shards: 1,

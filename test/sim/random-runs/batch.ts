@@ -47,7 +47,7 @@ export class Batch {
   private readonly kinds = new Map<FaultKind, number>();
   private readonly marks = new Map<Mark, number>();
   private unknown = 0;
-  private readonly meagre: number[] = [];
+  private readonly seedsWithFewOperations: number[] = [];
 
   add(report: RunReport, wallMs: number, cpuMs = wallMs): void {
     if (report.failure === null) this.passed++;
@@ -64,7 +64,8 @@ export class Batch {
     this.unknown += report.unknown;
     this.events += report.events;
     // A failed run was cut short, so its low count isn't the workload's fault.
-    if (report.failure === null && report.acknowledged < STEPS_MIN) this.meagre.push(report.seed);
+    if (report.failure === null && report.acknowledged < STEPS_MIN)
+      this.seedsWithFewOperations.push(report.seed);
   }
 
   get runs(): number {
@@ -98,12 +99,12 @@ export class Batch {
       const perSecond = count / Math.max(seconds, 0.001);
       return perSecond.toFixed(perSecond < 100 ? 1 : 0);
     };
-    const told = (name: string, count: number): string =>
+    const formatRate = (name: string, count: number): string =>
       `${count} ${name} (${rate(count, wall)}/s, ${rate(count, cpu)} a processor second)`;
     const figures = [
-      told('operations', this.operations),
-      told('faults', this.faults),
-      told('events', this.events),
+      formatRate('operations', this.operations),
+      formatRate('faults', this.faults),
+      formatRate('events', this.events),
     ];
     return `speed: ${this.runs} runs in ${wall.toFixed(1)} s (processor ${cpu.toFixed(1)} s), ${figures.join(', ')}`;
   }
@@ -111,14 +112,14 @@ export class Batch {
   /** Compares throughput with the per-core target. Uses CPU time, so that other processes don't affect it. */
   targetLines(): string[] {
     const seconds = Math.max(this.cpuMs / 1000, 0.001);
-    const told = (name: string, count: number, target: number): string => {
+    const formatRate = (name: string, count: number, target: number): string => {
       const perSecond = count / seconds;
       const verdict = perSecond >= target ? 'reached' : 'missed';
       return `target of ${target} ${name} a processor second: ${verdict} (${perSecond.toFixed(0)})`;
     };
     return [
-      told('client operations', this.operations, OPERATIONS_TARGET),
-      told('faults', this.faults, FAULTS_TARGET),
+      formatRate('client operations', this.operations, OPERATIONS_TARGET),
+      formatRate('faults', this.faults, FAULTS_TARGET),
     ];
   }
 
@@ -132,10 +133,10 @@ export class Batch {
     const noSdk = SDK_COUNTERS.filter((name) => this.sdk[name] === 0).map(
       (name) => `no sdk calls ${name} in ${this.runs} runs`,
     );
-    const meagre = this.meagre.map(
+    const seedsWithFewOperations = this.seedsWithFewOperations.map(
       (seed) => `run with seed ${seed} acknowledged fewer than ${STEPS_MIN} operations`,
     );
-    return [...none, ...noSdk, ...meagre, ...marks];
+    return [...none, ...noSdk, ...seedsWithFewOperations, ...marks];
   }
 
   private missingMarks(): string[] {

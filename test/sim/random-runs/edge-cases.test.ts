@@ -18,7 +18,7 @@ const SWARM: Partial<Swarm> = {
   clients: { resp: 2, sdk: 3, scanners: 1 },
 };
 
-const OF_REPORT = [
+const REPORT_COUNTERS = [
   'unknown',
   'failed',
   'elections',
@@ -27,7 +27,7 @@ const OF_REPORT = [
   'acknowledged',
   'walksAcrossElections',
 ] as const;
-type Sums = Record<(typeof OF_REPORT)[number] | 'sdkOk' | 'sdkRefused' | 'sdkUnknown', number> & {
+type Sums = Record<(typeof REPORT_COUNTERS)[number] | 'sdkOk' | 'sdkRefused' | 'sdkUnknown', number> & {
   readonly marks: Map<Mark, number>;
 };
 
@@ -55,7 +55,7 @@ function play(seeds: readonly number[], faults: readonly FaultKind[], swarm: Par
       swarm: { ...SWARM, ...swarm },
     });
     expect([seed, report.failure]).toEqual([seed, null]);
-    for (const name of OF_REPORT) sums[name] += report[name];
+    for (const name of REPORT_COUNTERS) sums[name] += report[name];
     sums.sdkOk += report.sdk.ok;
     sums.sdkRefused += report.sdk.refused;
     sums.sdkUnknown += report.sdk.unknown;

@@ -105,7 +105,7 @@ export interface RunReport {
 
 export const STEPS_MIN = 200;
 /** The virtual time that each phase of a run may take. */
-const BIRTH_MS_MAX = 60_000;
+const BOOTSTRAP_MS_MAX = 60_000;
 const FAULTS_MS_MAX = 40_000;
 /** The minimum duration even with few faults, so that clocks and checkpoints are exercised. */
 const FAULTS_MS_MIN = 5_000;
@@ -172,7 +172,7 @@ class Run {
   private readonly connections: SimConnection[] = [];
   private readonly sdkClients: SimSdkClient[] = [];
   private readonly scanners: SimScanner[] = [];
-  private readonly transactors: SimTransactionClient[] = [];
+  private readonly multiExecClients: SimTransactionClient[] = [];
   private readonly ruleClients: SimRuleClient[] = [];
   private readonly hostileClients: SimHostileClient[] = [];
   private readonly collectionClients: SimCollectionClient[] = [];
@@ -217,7 +217,7 @@ class Run {
     this.orphans = new Orphans({ loop, cluster, network, truth: checkers.truth });
     this.feeds = new FeedReaders(this.cluster, marks, prng.stream('feeds'));
     this.createClients(prng.stream('clients'));
-    const clients = [...this.waiters, ...this.checkingClients].map((c) => c.owner);
+    const clients = [...this.recordedClients, ...this.checkingClients].map((c) => c.owner);
     const plan = planFaults(prng.stream('faults'), swarm.kinds, swarm.faultsPerSecond, FAULTS_MS_MAX);
     const only = options.onlyFaults ?? null;
     this.faults = new Faults(
@@ -261,7 +261,9 @@ class Run {
       this.scanners.push(new SimScanner(world, prng.stream(`scanner ${i}`)));
     }
     for (let i = 0; i < this.swarm.transactionClients; i++) {
-      this.transactors.push(new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.tally));
+      this.multiExecClients.push(
+        new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.tally),
+      );
     }
     if (this.swarm.hasRules)
       this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
@@ -280,8 +282,8 @@ class Run {
   }
 
   play(): void {
-    this.birth();
-    for (const client of [...this.waiters, ...this.checkingClients]) client.start();
+    this.bootstrap();
+    for (const client of [...this.recordedClients, ...this.checkingClients]) client.start();
     this.faults.start();
     this.work();
     this.recover();
@@ -335,13 +337,13 @@ class Run {
 
   // ---- the parts of a run ----------------------------------------------------------------------------------------
 
-  private birth(): void {
+  private bootstrap(): void {
     for (const machine of this.cluster.machines) this.cluster.start(machine);
     let founded = false;
     this.cluster.init(() => {
       founded = true;
     });
-    this.until(BIRTH_MS_MAX, () =>
+    this.until(BOOTSTRAP_MS_MAX, () =>
       founded && this.cluster.ready ? null : 'the cluster is not ready after init',
     );
     if (this.swarm.kinds.some(isHandOver)) {
@@ -351,13 +353,13 @@ class Run {
     if (!this.swarm.hasTier) return;
     // If the nodes have a memory limit, that limit already moves keys to disk.
     const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
-    this.until(BIRTH_MS_MAX, startTier(this.cluster, rule));
+    this.until(BOOTSTRAP_MS_MAX, startTier(this.cluster, rule));
   }
 
   private set(name: string, value: string): void {
     let isSet = false;
     this.cluster.set(name, value, () => (isSet = true));
-    this.until(BIRTH_MS_MAX, () => (isSet ? null : `${name} is not set`));
+    this.until(BOOTSTRAP_MS_MAX, () => (isSet ? null : `${name} is not set`));
   }
 
   /** Runs under faults until enough operations are acknowledged or time runs out. */
@@ -373,13 +375,13 @@ class Run {
 
   private recover(): void {
     this.faults.stop();
-    for (const asker of this.waiters) asker.demandWrite();
+    for (const recordedClient of this.recordedClients) recordedClient.demandWrite();
     this.until(RECOVERY_MS_MAX, () => {
-      const waiting = this.waiters.filter((c) => !c.wroteSince).length;
+      const waiting = this.recordedClients.filter((c) => !c.wroteSince).length;
       if (waiting > 0) return `${waiting} clients without a successful write after the repair`;
       return this.history.acknowledged >= STEPS_MIN ? null : `only ${this.history.acknowledged} acknowledged`;
     });
-    const clients = [...this.waiters, ...this.checkingClients];
+    const clients = [...this.recordedClients, ...this.checkingClients];
     for (const client of clients) client.stop();
     this.until(RECOVERY_MS_MAX, () => (clients.every((c) => c.idle) ? null : 'requests without an answer'));
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster));
@@ -443,7 +445,7 @@ class Run {
   }
 
   /** The clients whose operations are recorded in the history. */
-  private get waiters(): (SimConnection | SimSdkClient)[] {
+  private get recordedClients(): (SimConnection | SimSdkClient)[] {
     return [...this.connections, ...this.sdkClients];
   }
 
@@ -459,7 +461,7 @@ class Run {
   )[] {
     return [
       ...this.scanners,
-      ...this.transactors,
+      ...this.multiExecClients,
       ...this.ruleClients,
       ...this.hostileClients,
       ...this.collectionClients,

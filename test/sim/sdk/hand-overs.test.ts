@@ -12,8 +12,8 @@ import { merging, movingSlots, splitting } from '../hand-overs/requests.js';
 import { all, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 /** Resolves when the plan is done. Unlike with `world.split`, the clients' promises settle meanwhile. */
-async function manage(world: CacheWorld, wish: AdminRequest): Promise<void> {
-  const request = { ...wish, dryRun: false, forwarded: false };
+async function manage(world: CacheWorld, adminRequest: AdminRequest): Promise<void> {
+  const request = { ...adminRequest, dryRun: false, forwarded: false };
   await new Promise<void>((resolve, reject) =>
     world.cluster.call(world.leaderOf(META_GROUP), 'manage', request, (failure) =>
       failure === null ? resolve() : reject(new Error(failure.message)),

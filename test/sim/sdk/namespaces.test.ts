@@ -79,11 +79,11 @@ describe('values', () => {
       await old.set('rows:3', Uint8Array.of(0xff, 0x51, 0xff), { as: 'raw' });
 
       const rows = cache.namespace('rows', { schema: z.object({ name: z.string() }), onUnreadable: 'miss' });
-      const told: string[] = [];
-      cache.on('unreadable', ({ key, error }) => told.push(`${key}: ${(error as Error).message}`));
+      const reported: string[] = [];
+      cache.on('unreadable', ({ key, error }) => reported.push(`${key}: ${(error as Error).message}`));
       for (const key of [1, 2, 3])
         expect(await rows.getOrLoad(key, () => ({ name: 'new' }))).toEqual({ name: 'new' });
-      expect(told).toEqual([
+      expect(reported).toEqual([
         expect.stringMatching(/^1: .*codec 'v1'/),
         expect.stringMatching(/^2: .*schema \(name: /),
         expect.any(String),

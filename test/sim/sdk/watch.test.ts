@@ -17,7 +17,7 @@ function readerOf<T>(watch: Watch<T>): () => Promise<WatchEvent<T>[]> {
   };
 }
 
-const told = (event: WatchEvent<unknown>): string =>
+const describeEvent = (event: WatchEvent<unknown>): string =>
   'key' in event ? `${event.type} ${event.key}` : event.type;
 
 async function started(cache: CacheClient, options: { prefix?: string; key?: string; from?: string }) {
@@ -39,14 +39,14 @@ test(
     await cache.touch('a:1', '1h');
     await cache.delete('a:1');
     const events = await read();
-    expect(events.map(told)).toEqual(['set a:1', 'touched a:1', 'deleted a:1']);
+    expect(events.map(describeEvent)).toEqual(['set a:1', 'touched a:1', 'deleted a:1']);
     expect(events[0]).toMatchObject({ version, shard: world.shardOfKey('a:1') });
 
     await cache.set('b', '1', { ttl: '1s' });
     await world.sleep(5000);
-    expect((await read()).map(told)).toEqual(['set b', 'expired b']);
+    expect((await read()).map(describeEvent)).toEqual(['set b', 'expired b']);
     await cache.clear({ locks: true });
-    expect((await read()).map(told)).toEqual(['cleared', 'cleared', 'cleared', 'cleared']);
+    expect((await read()).map(describeEvent)).toEqual(['cleared', 'cleared', 'cleared', 'cleared']);
   }),
 );
 
@@ -58,7 +58,7 @@ test(
       world.ask(['SELECT', '1'], ['SET', 'other', '1'], ['FLUSHDB']);
       expect(await read()).toEqual([]);
       world.ask(['SWAPDB', '0', '1']);
-      expect((await read()).map(told)).toEqual(['resync']);
+      expect((await read()).map(describeEvent)).toEqual(['resync']);
 
       world.set('rule:e:*', 'max-memory=64kb evict=lru');
       await world.sleep(3000);
@@ -109,7 +109,7 @@ test(
       const rest = await (
         await started(other, { prefix: 'k', from: events[taken - 1]?.position as string })
       ).read();
-      expect(rest.map(told).sort()).toEqual(events.slice(taken).map(told).sort());
+      expect(rest.map(describeEvent).sort()).toEqual(events.slice(taken).map(describeEvent).sort());
     }
   }),
 );
@@ -124,10 +124,10 @@ test(
       for (let i = 0; i < 30; i++) await cache.set('k', i);
       for (const position of [from, from.replace(/^1_./, '1_+')]) {
         const { read } = await started(cache, { key: 'k', from: position });
-        expect((await read()).map(told)).toEqual(['resync']);
+        expect((await read()).map(describeEvent)).toEqual(['resync']);
         await cache.delete('k');
         await cache.set('k', '1');
-        expect((await read()).map(told)).toEqual(['deleted k', 'set k']);
+        expect((await read()).map(describeEvent)).toEqual(['deleted k', 'set k']);
       }
     },
     { feed: { bytesMax: 4096, eventsMax: 20 } },
@@ -142,7 +142,7 @@ test(
       for (let round = 0; round < 20; round++)
         await cache.setMany(Array.from({ length: 200 }, (_, i) => [`k${i}`, '1']));
       await cache.set('quiet', '1');
-      expect((await read()).map(told)).toEqual(['set quiet']);
+      expect((await read()).map(describeEvent)).toEqual(['set quiet']);
     },
     { shards: 1, feed: { bytesMax: 65_536, eventsMax: 1500 } },
   ),
@@ -160,7 +160,7 @@ test(
       expect(watch.pendingCount).toBeLessThan(175);
       let count = 0;
       for await (const event of watch) {
-        expect(told(event)).toBe(`set k${count}`);
+        expect(describeEvent(event)).toBe(`set k${count}`);
         if (++count === 250) break;
       }
     },
@@ -180,7 +180,7 @@ test(
       world.cluster.transfer(world.leaderOf(GROUP), GROUP, ends.to.nodeId);
       await world.sleep(1000);
       await cache.set(KEY, 'after');
-      expect((await read()).map(told)).toEqual([`set ${KEY}`]);
+      expect((await read()).map(describeEvent)).toEqual([`set ${KEY}`]);
     },
     { nodes: 4 },
   ),
@@ -194,12 +194,12 @@ test(
       const [left, ...others] = world.shard(1).replicas;
       world.network.isolate(left?.node ?? 0);
       await cache.set('lost', '1');
-      expect((await read()).map(told)).toEqual(['set lost']);
+      expect((await read()).map(describeEvent)).toEqual(['set lost']);
       for (const { node } of others) world.cluster.crash(world.machineOf(node), 'power');
       world.network.heal();
       await world.sleep(3000);
       world.manage({ action: 'recover', group: 1, replica: left?.replica ?? 0 });
-      expect((await read()).map(told)).toEqual(['resync']);
+      expect((await read()).map(describeEvent)).toEqual(['resync']);
     },
     { shards: 1, nodes: 5, seed: 21 },
   ),
@@ -237,13 +237,13 @@ test.for(Array.from({ length: seedsToPlay(2) }, (_, i) => i + 1))(
       }
       isOver = true;
       await writers;
-      const heard = (await read()).map(
+      const received = (await read()).map(
         (event) => `${'key' in event ? event.key : event.type} ${event.version}`,
       );
       const byKey = (list: string[]): string[] =>
         list.sort((a, b) => a.slice(0, 2).localeCompare(b.slice(0, 2)));
       expect(written.length).toBeGreaterThan(500);
-      expect(byKey(heard)).toEqual(byKey(written));
+      expect(byKey(received)).toEqual(byKey(written));
     });
   },
 );

@@ -66,7 +66,7 @@ interface Replica {
   /** Messages sent since the last Ready. */
   pending: Sent[];
   /** The last received message, while it can still change the replica's role or term. */
-  inHand: { readonly msg: Msg; readonly terms: readonly number[] } | null;
+  lastReceived: { readonly msg: Msg; readonly terms: readonly number[] } | null;
   /** Responses that the replica has yet to send. */
   owed: string[];
   durable: { term: number; vote: string; commit: number; log: number };
@@ -85,7 +85,7 @@ export function checkTrace(lines: readonly string[]): void {
 
 class TraceCheck {
   private readonly replicas = new Map<string, Replica>();
-  private readonly onTheWay: Sent[] = [];
+  private readonly inFlight: Sent[] = [];
   private number = 0;
   private lastTs = 0;
 
@@ -148,7 +148,7 @@ class TraceCheck {
       votes: new Set(),
       match: new Map(),
       pending: [],
-      inHand: null,
+      lastReceived: null,
       owed: [],
       durable: { ...state, log },
     });
@@ -191,7 +191,7 @@ class TraceCheck {
         this.commit(replica, state.commit);
         return;
       case 'Ready':
-        this.onTheWay.push(...replica.pending.splice(0));
+        this.inFlight.push(...replica.pending.splice(0));
         replica.durable = { ...state, log: replica.log.length };
         return;
       default:
@@ -205,10 +205,10 @@ class TraceCheck {
   }
 
   private compare(replica: Replica, { name, state, role, log, conf }: Event): void {
-    const told = JSON.stringify([state.term, state.vote, state.commit, role, log, conf]);
+    const reported = JSON.stringify([state.term, state.vote, state.commit, role, log, conf]);
     const { term, vote, commit } = replica;
     const expected = JSON.stringify([term, vote, commit, replica.role, replica.log.length, replica.conf]);
-    this.demand(told === expected, `${name}: the replica is ${told}, it should be ${expected}`);
+    this.demand(reported === expected, `${name}: the replica is ${reported}, it should be ${expected}`);
   }
 
   private commit(replica: Replica, index: number): void {
@@ -267,24 +267,24 @@ class TraceCheck {
   }
 
   private receive(replica: Replica, { nid }: Event, msg: Msg): void {
-    const at = this.onTheWay.findIndex(({ text }) => text === JSON.stringify(msg));
-    const sent = this.onTheWay[at];
+    const at = this.inFlight.findIndex(({ text }) => text === JSON.stringify(msg));
+    const sent = this.inFlight[at];
     if (sent === undefined || msg.to !== nid) {
       throw new TraceViolation(`line ${this.number}: received what nobody sent: ${JSON.stringify(msg)}`);
     }
-    this.onTheWay.splice(at, 1);
+    this.inFlight.splice(at, 1);
     if (msg.term > replica.term) {
       replica.term = msg.term;
       replica.vote = '0';
       replica.role = 'StateFollower';
     }
-    replica.inHand = { msg, terms: sent.terms };
+    replica.lastReceived = { msg, terms: sent.terms };
   }
 
   private handle(replica: Replica, nid: string): void {
-    if (replica.inHand === null) return;
-    const { msg, terms } = replica.inHand;
-    replica.inHand = null;
+    if (replica.lastReceived === null) return;
+    const { msg, terms } = replica.lastReceived;
+    replica.lastReceived = null;
     const isStale = msg.term < replica.term;
     const answer = { from: nid, to: msg.from, term: replica.term, reject: true, index: 0 };
     switch (msg.type) {

@@ -50,16 +50,16 @@ class TraceRun {
     this.prng = new Prng(options.seed).stream('trace');
     const configuration = makeConfiguration(FIRST_VOTERS);
     const { configurations } = makeOptions(1);
-    const birth = FIRST_VOTERS.map((_, i): Entry => ({
+    const initialEntries = FIRST_VOTERS.map((_, i): Entry => ({
       index: i + 1,
       term: 1,
       kind: EntryKind.configuration,
       data: configurations.encode(configuration),
     }));
     const disk: Partial<ReplicaDisk> = {
-      hardState: { term: 1, vote: 0, commit: birth.length },
-      entries: birth,
-      checkpoint: birth,
+      hardState: { term: 1, vote: 0, commit: initialEntries.length },
+      entries: initialEntries,
+      checkpoint: initialEntries,
     };
     const random = this.prng.stream('timeouts');
     this.cluster = new RaftCluster(
@@ -263,7 +263,7 @@ class TraceRun {
       // leader may repeat an append across the commit index forever.
       const isNeeded =
         message.type === 'snapshot' || (this.options.isBasic === true && message.type === 'append_response');
-      if (isNeeded || !prng.chance(LOSS_CHANCE)) cluster.deliver(asModelled(message));
+      if (isNeeded || !prng.chance(LOSS_CHANCE)) cluster.deliver(asModeled(message));
       this.drain();
     }
   }
@@ -291,6 +291,6 @@ class TraceRun {
 }
 
 /** A real voter reports its commit index, but the model's doesn't. */
-function asModelled(message: Message): Message {
+function asModeled(message: Message): Message {
   return message.type === 'vote_response' ? { ...message, commit: 0, commitTerm: 0 } : message;
 }

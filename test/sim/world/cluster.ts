@@ -215,7 +215,7 @@ export class SimCluster {
     const { loop, network } = this;
     // A node that starts from scratch, or may have to, is given current addresses.
     if (this.wasReaddressed && (machine.nodeId === 0 || machine.isDamaged))
-      this.tellSeeds(
+      this.setSeeds(
         machine,
         this.machines.filter((other) => other !== machine),
       );
@@ -297,7 +297,7 @@ export class SimCluster {
   }
 
   /** Sets the node's `--join` list to the current addresses of these machines, from its next start. */
-  tellSeeds(machine: Machine, seeds: readonly Machine[]): void {
+  setSeeds(machine: Machine, seeds: readonly Machine[]): void {
     machine.settings = { ...machine.settings, join: seeds.map(({ settings }) => settings.grpc) };
   }
 

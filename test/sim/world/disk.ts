@@ -290,12 +290,12 @@ export class SimDisk {
   takeFault(target: DiskTarget, bytes = 0): Error | null {
     const at = this.faults.findIndex((fault) => fault.target === target);
     const fault = this.faults[at];
-    if (!fault) return this.takeRoom(bytes);
+    if (!fault) return this.reserveSpace(bytes);
     if (--fault.left === 0) this.faults.splice(at, 1);
     return fault.code === 'ENOSPC' ? diskFull() : coded(fault.code, 'Input/output error');
   }
 
-  private takeRoom(bytes: number): Error | null {
+  private reserveSpace(bytes: number): Error | null {
     if (this.roomBytes === null) return null;
     if (this.roomBytes < bytes) return diskFull();
     this.roomBytes -= bytes;

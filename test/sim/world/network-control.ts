@@ -76,7 +76,7 @@ export class SimControl implements RpcServer, ControlClient {
   readonly nodeCalls: NodeCallServer = {
     listen: (address, control, done) => {
       const handlers = withoutLogins(control, rejectUninitialized(), false);
-      const bound = this.wire.bind(besideLinks(address), new ControlListener(this.owner, handlers));
+      const bound = this.wire.bind(nodeCallAddress(address), new ControlListener(this.owner, handlers));
       const close = (closed: () => void): void => {
         if (bound !== null) this.wire.release(bound);
         closed();
@@ -142,7 +142,7 @@ export class SimControl implements RpcServer, ControlClient {
   }
 
   private listenerAt(address: string): ControlListener | null {
-    const found = [address, besideLinks(address)].map((name) => this.wire.listenerAt(name));
+    const found = [address, nodeCallAddress(address)].map((name) => this.wire.listenerAt(name));
     return found.find((listener) => listener instanceof ControlListener) ?? null;
   }
 
@@ -162,7 +162,7 @@ export class SimControl implements RpcServer, ControlClient {
   }
 }
 
-function besideLinks(address: string): string {
+function nodeCallAddress(address: string): string {
   return `calls ${address}`;
 }
 

@@ -47,7 +47,7 @@ const QUEUE_BYTES_MAX: Record<PeerChannel, number> = {
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 /** As in production, a node's process counts as alive if it sent something within this time. */
-const SPEAKS_MS = 1500;
+const RECENTLY_ACTIVE_MS = 1500;
 const POISON = 0xee;
 
 /** One direction of a link. */
@@ -57,7 +57,7 @@ class Direction {
   queuedBytes = 0;
   /** A send was rejected, so the sender is notified when there is capacity. */
   refused = false;
-  heardAtMs = 0;
+  lastReceivedAtMs = 0;
   /** How long the sender has been paused. */
   silentMs = 0;
 
@@ -73,21 +73,21 @@ class Connection {
   readonly back: Direction;
 
   constructor(
-    readonly dialler: End,
+    readonly dialer: End,
     readonly listener: End,
     /** The boot numbers of the dialer and the listener. */
     readonly boots: ReadonlyMap<End, number>,
   ) {
-    this.forth = new Direction(dialler, listener);
-    this.back = new Direction(listener, dialler);
+    this.forth = new Direction(dialer, listener);
+    this.back = new Direction(listener, dialer);
   }
 
   from(end: End): Direction {
-    return end === this.dialler ? this.forth : this.back;
+    return end === this.dialer ? this.forth : this.back;
   }
 
   other(end: End): End {
-    return end === this.dialler ? this.listener : this.dialler;
+    return end === this.dialer ? this.listener : this.dialer;
   }
 }
 
@@ -96,11 +96,11 @@ class End {
   connection: Connection | null = null;
   /** `onLinkUp` was called, and `onLinkDown` hasn't been yet. */
   up = false;
-  dialling = false;
+  dialing = false;
   wanted = false;
   attempts = 0;
   /** `onEnded` was called, and the link hasn't been up since. */
-  toldEnd = false;
+  hasReportedEnd = false;
   cancelRetry: (() => void) | null = null;
   /** Set while the link is broken and this side hasn't detected it. */
   cancelDown: (() => void) | null = null;
@@ -143,7 +143,7 @@ export class SimPeerWorld {
 
   /** A side that waits on a dead connection detects it soon after traffic resumes. */
   onHeal(): void {
-    for (const peers of this.all) peers.hurryDowns();
+    for (const peers of this.all) peers.detectBrokenLinksSoon();
   }
 }
 
@@ -183,7 +183,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     }
     this.bound = bound;
     const { known, inForce } = this.versions;
-    this.guard = new HandshakeGuard(identity, known, inForce, (node) => this.speaks(node));
+    this.guard = new HandshakeGuard(identity, known, inForce, (node) => this.isRecentlyActive(node));
     this.handlers = handlers;
     this.wire.setNode(this.owner, identity.nodeId);
     this.wire.loop.schedule(this.owner, 0, () => done(null, bound));
@@ -212,7 +212,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     const connection = end.connection;
     if (connection === null || !end.up) {
       end.wanted = true;
-      if (!end.dialling && end.cancelRetry === null) this.dial(end);
+      if (!end.dialing && end.cancelRetry === null) this.dial(end);
       return false;
     }
     const direction = connection.from(end);
@@ -268,7 +268,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     }
   }
 
-  hurryDowns(): void {
+  detectBrokenLinksSoon(): void {
     for (const end of this.ends.values()) {
       if (end.cancelDown !== null) this.scheduleDown(end, this.delay());
     }
@@ -277,7 +277,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   // --- frames ---
 
   /** Delivers a frame from an attacker who passed the handshake as this peer. */
-  hearForged(from: NodeId, channel: PeerChannel, frame: Uint8Array): void {
+  deliverForged(from: NodeId, channel: PeerChannel, frame: Uint8Array): void {
     this.wire.loop.schedule(this.owner, 0, () => this.living()?.onFrame(from, channel, frame));
   }
 
@@ -302,13 +302,13 @@ export class SimPeers implements PeerNetwork, SimListener {
         atMs = Math.max(atMs, direction.lastAtMs);
         direction.lastAtMs = atMs;
       }
-      this.underWay(connection, direction, frame.slice(), atMs);
+      this.putInFlight(connection, direction, frame.slice(), atMs);
     }
   }
 
   private repeatOf(connection: Connection, direction: Direction, frame: Uint8Array): () => void {
     const { loop } = this.wire;
-    return () => this.underWay(connection, direction, frame.slice(), loop.now() + this.delay());
+    return () => this.putInFlight(connection, direction, frame.slice(), loop.now() + this.delay());
   }
 
   private sendInOrder(connection: Connection, direction: Direction, frame: Uint8Array): void {
@@ -318,10 +318,10 @@ export class SimPeers implements PeerNetwork, SimListener {
       return;
     }
     direction.lastAtMs = Math.max(direction.lastAtMs, this.wire.loop.now() + this.delay());
-    this.underWay(connection, direction, frame.slice(), direction.lastAtMs);
+    this.putInFlight(connection, direction, frame.slice(), direction.lastAtMs);
   }
 
-  private underWay(connection: Connection, direction: Direction, frame: Uint8Array, atMs: number): void {
+  private putInFlight(connection: Connection, direction: Direction, frame: Uint8Array, atMs: number): void {
     direction.queuedBytes += frame.length;
     this.wire.loop.schedule(WORLD, atMs - this.wire.loop.now(), () => {
       direction.queuedBytes -= frame.length;
@@ -366,7 +366,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     counters.framesDelivered++;
     counters.bytesDelivered += frame.length;
     loop.note(`frame ${end.channel} ${end.node}>${must(this.guard, 'guard').self.nodeId} ${frame.length}`);
-    direction.heardAtMs = loop.now();
+    direction.lastReceivedAtMs = loop.now();
     handlers.onHeard(end.node);
     this.living()?.onFrame(end.node, end.channel, frame);
     if (frame.length <= COPIED_FRAME_BYTES_MAX) frame.fill(POISON);
@@ -377,7 +377,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   private dial(end: End): void {
     const address = this.addresses.get(end.node);
     if (address === undefined || address === '' || this.handlers === null) return;
-    end.dialling = true;
+    end.dialing = true;
     end.attempts++;
     const target = this.wire.listenerAt(address);
     const there = target instanceof SimPeers ? target : null;
@@ -391,28 +391,28 @@ export class SimPeers implements PeerNetwork, SimListener {
       return;
     }
     const hello = encodeHello(new ByteWriter(), this.myGuard.hello(end.channel, end.node)).slice();
-    this.wire.loop.schedule(WORLD, this.delay(), () => this.knock(end, address, hello));
+    this.wire.loop.schedule(WORLD, this.delay(), () => this.receiveHello(end, address, hello));
   }
 
-  private knock(end: End, address: string, hello: Uint8Array): void {
+  private receiveHello(end: End, address: string, hello: Uint8Array): void {
     const { loop } = this.wire;
     const listener = this.wire.listenerAt(address);
     // The OS accepts connections for a paused process, which responds when it resumes.
     if (listener && loop.isPaused(listener.owner)) {
-      loop.hold(listener.owner, () => this.knock(end, address, hello));
+      loop.hold(listener.owner, () => this.receiveHello(end, address, hello));
       // The process may never resume. If it is killed while paused, its queued events are dropped.
       const { attempts } = end;
       loop.schedule(this.owner, this.wire.options.dialTimeoutMs, () => {
-        if (end.dialling && end.attempts === attempts && end.connection === null) this.dialFailed(end);
+        if (end.dialing && end.attempts === attempts && end.connection === null) this.dialFailed(end);
       });
     } else if (listener instanceof SimPeers && listener.living()) listener.answer(end, hello);
     else this.later(() => this.dialFailed(end, true));
   }
 
   /** Validates the hello on the listening side, and opens the link. */
-  private answer(dialler: End, bytes: Uint8Array): void {
-    if (dialler.connection !== null || dialler.peers.living() === null) {
-      dialler.dialling = false; // its other dial, or ours, was faster
+  private answer(dialer: End, bytes: Uint8Array): void {
+    if (dialer.connection !== null || dialer.peers.living() === null) {
+      dialer.dialing = false; // its other dial, or ours, was faster
       return;
     }
     const hello = decodeHello(bytes);
@@ -421,12 +421,12 @@ export class SimPeers implements PeerNetwork, SimListener {
     if (verdict.kind === 'refused') {
       this.wire.counters.handshakesRefused++;
       this.wire.loop.note(`refused ${hello.identity.nodeId} ${verdict.reason}`);
-      const address = dialler.peers.addresses.get(dialler.node) ?? '';
-      dialler.peers.later(() => {
-        dialler.peers.dialFailed(dialler);
-        if (dialler.peers.myGuard.isOtherNode(dialler.node, decodeWelcome(welcome)))
-          dialler.peers.living()?.onOtherNode?.(this.myGuard.self, address);
-        dialler.peers.living()?.onRefused?.(dialler.node, verdict.reason);
+      const address = dialer.peers.addresses.get(dialer.node) ?? '';
+      dialer.peers.later(() => {
+        dialer.peers.dialFailed(dialer);
+        if (dialer.peers.myGuard.isOtherNode(dialer.node, decodeWelcome(welcome)))
+          dialer.peers.living()?.onOtherNode?.(this.myGuard.self, address);
+        dialer.peers.living()?.onRefused?.(dialer.node, verdict.reason);
       });
       return;
     }
@@ -435,20 +435,21 @@ export class SimPeers implements PeerNetwork, SimListener {
     const end = this.end(node, hello.channel);
     this.downNow(end); // the other side had already dropped this link
     const connection = new Connection(
-      dialler,
+      dialer,
       end,
       new Map([
-        [dialler, hello.identity.bootNumber],
+        [dialer, hello.identity.bootNumber],
         [end, this.myGuard.self.bootNumber],
       ]),
     );
-    dialler.connection = connection;
+    dialer.connection = connection;
     end.connection = connection;
     const delay = this.delay();
     connection.back.lastAtMs = this.wire.loop.now() + delay;
-    for (const direction of [connection.forth, connection.back]) direction.heardAtMs = this.wire.loop.now();
-    this.wire.loop.schedule(dialler.peers.owner, delay, () => {
-      dialler.peers.welcomed(dialler, connection, decodeWelcome(welcome));
+    for (const direction of [connection.forth, connection.back])
+      direction.lastReceivedAtMs = this.wire.loop.now();
+    this.wire.loop.schedule(dialer.peers.owner, delay, () => {
+      dialer.peers.welcomed(dialer, connection, decodeWelcome(welcome));
     });
     this.wentUp(end);
     this.keepAlive(connection);
@@ -457,7 +458,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   /** Handles the welcome on the dialing side. */
   private welcomed(end: End, connection: Connection, welcome: Welcome): void {
     if (end.connection !== connection || connection.broken || this.handlers === null) return;
-    end.dialling = false;
+    end.dialing = false;
     const verdict = this.myGuard.checkWelcome(end.node, welcome);
     if (verdict.kind === 'refused') {
       this.wire.counters.handshakesRefused++;
@@ -473,7 +474,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   private wentUp(end: End): void {
     end.up = true;
     end.wanted = true;
-    end.toldEnd = false;
+    end.hasReportedEnd = false;
     end.attempts = 0;
     end.cancelRetry?.();
     end.cancelRetry = null;
@@ -483,20 +484,20 @@ export class SimPeers implements PeerNetwork, SimListener {
   }
 
   private dialFailed(end: End, foundNobody = false): void {
-    end.dialling = false;
+    end.dialing = false;
     if (end.connection !== null) return;
     this.retry(end, this.backoffMs(end));
-    if (!foundNobody || end.channel !== 'raft' || end.toldEnd) return;
-    end.toldEnd = true;
+    if (!foundNobody || end.channel !== 'raft' || end.hasReportedEnd) return;
+    end.hasReportedEnd = true;
     this.living()?.onEnded?.(end.node);
   }
 
   private retry(end: End, delayMs: number): void {
-    if (this.handlers === null || end.dialling) return;
+    if (this.handlers === null || end.dialing) return;
     end.cancelRetry?.();
     end.cancelRetry = this.wire.loop.schedule(this.owner, delayMs, () => {
       end.cancelRetry = null;
-      if (end.connection === null && end.wanted && !end.dialling) this.dial(end);
+      if (end.connection === null && end.wanted && !end.dialing) this.dial(end);
     });
   }
 
@@ -510,7 +511,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     if (connection.broken) return;
     connection.broken = true;
     this.wire.counters.linksBroken++;
-    for (const end of [connection.dialler, connection.listener]) {
+    for (const end of [connection.dialer, connection.listener]) {
       if (end.peers.handlers === null) end.connection = null;
       else end.peers.scheduleDown(end, withinMs * this.world.prng.unit());
     }
@@ -532,7 +533,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     end.cancelDown?.();
     end.cancelDown = null;
     end.connection = null;
-    end.dialling = false;
+    end.dialing = false;
     const wasUp = end.up;
     end.up = false;
     if (wasUp) {
@@ -562,18 +563,18 @@ export class SimPeers implements PeerNetwork, SimListener {
     const isStill = loop.isPaused(direction.from.peers.owner);
     direction.silentMs = isStill ? direction.silentMs + options.keepAliveMs : 0;
     if (isStill || loop.isPaused(peers.owner) || !up) return;
-    if (loop.now() - direction.heardAtMs < options.keepAliveMs) return;
-    direction.heardAtMs = loop.now();
+    if (loop.now() - direction.lastReceivedAtMs < options.keepAliveMs) return;
+    direction.lastReceivedAtMs = loop.now();
     peers.living()?.onHeard(node);
   }
 
   // --- helpers ---
 
-  private speaks(node: NodeId): boolean {
-    const sinceMs = this.wire.loop.now() - SPEAKS_MS;
+  private isRecentlyActive(node: NodeId): boolean {
+    const sinceMs = this.wire.loop.now() - RECENTLY_ACTIVE_MS;
     return this.endsOf(node).some((end) => {
       const { connection, up } = end;
-      return up && connection !== null && connection.from(connection.other(end)).heardAtMs > sinceMs;
+      return up && connection !== null && connection.from(connection.other(end)).lastReceivedAtMs > sinceMs;
     });
   }
 

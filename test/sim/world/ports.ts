@@ -95,7 +95,7 @@ export class KeptLog {
     private readonly loop: SimLoop,
     private readonly name: string,
     private readonly print: ((line: string) => void) | null,
-    private readonly heard: (event: string, fields: LogFields) => void,
+    private readonly onLine: (event: string, fields: LogFields) => void,
     private readonly linesMax = 200,
   ) {}
 
@@ -116,7 +116,7 @@ export class KeptLog {
 
   add(level: string, event: string, fields: LogFields): void {
     const line = { atMs: this.loop.now(), level, event, fields };
-    this.heard(event, fields);
+    this.onLine(event, fields);
     if (this.print !== null) this.print(this.format(line));
     this.lines.push(line);
     if (this.lines.length > this.linesMax) this.lines.shift();

@@ -16,7 +16,7 @@ import { WORLD } from '../world/loop.js';
 
 const COMMAND_MS_MAX = 200_000;
 const NOTICED_MS_MAX = 120_000;
-const LOOK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 const REST_MS = 5_000;
 
 export class DoctorWorld extends PlainWorld {
@@ -33,7 +33,7 @@ export class DoctorWorld extends PlainWorld {
   beforeCall: (method: ControlMethod, address: string, request: object) => void = () => undefined;
   /** How many results the CLI is waiting for, and how many have arrived. */
   private waiting = 0;
-  private came = 0;
+  private arrived = 0;
   private readonly outside = this.network.control(this.loop.owner()).client;
 
   /** A new cluster with balanced leaders and no findings. */
@@ -84,8 +84,8 @@ export class DoctorWorld extends PlainWorld {
     const end = (): boolean => (isOver = true);
     void ran.then(end, end);
     while (!isOver) {
-      const { came } = this;
-      while (this.waiting > 0 && this.came === came)
+      const { arrived } = this;
+      while (this.waiting > 0 && this.arrived === arrived)
         if (!this.loop.step(endMs)) throw new Error(`${command}: not over within ${COMMAND_MS_MAX} ms`);
       await new Promise((resolve) => void setImmediate(resolve));
     }
@@ -119,7 +119,7 @@ export class DoctorWorld extends PlainWorld {
   }
 
   /** Polls until this finding appears. */
-  async find(kind: FindingKind, everyMs = LOOK_MS): Promise<Finding> {
+  async find(kind: FindingKind, everyMs = CHECK_INTERVAL_MS): Promise<Finding> {
     return this.askUntil(kind, everyMs, (findings) => findings.find((finding) => finding.kind === kind));
   }
 
@@ -127,7 +127,7 @@ export class DoctorWorld extends PlainWorld {
   async untilGone(...kinds: readonly FindingKind[]): Promise<void> {
     const isGone = (findings: readonly Finding[]): true | undefined =>
       findings.every(({ kind }) => kinds.length > 0 && !kinds.includes(kind)) ? true : undefined;
-    await this.askUntil(`gone: ${kinds.join()}`, LOOK_MS, isGone);
+    await this.askUntil(`gone: ${kinds.join()}`, CHECK_INTERVAL_MS, isGone);
   }
 
   /** Runs a finding's commands verbatim. */
@@ -177,7 +177,7 @@ export class DoctorWorld extends PlainWorld {
     this.waiting++;
     return (then) => {
       this.waiting--;
-      this.came++;
+      this.arrived++;
       then();
     };
   }

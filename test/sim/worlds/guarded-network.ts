@@ -70,7 +70,7 @@ class SimKeyring extends Keyring {
   /** A call stands in for the connection, so that delays, losses and partitions apply. */
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
     this.ports.controlClient.call(address, 'status', {}, CALL_MS, (failure) => {
-      const outcome = failure === null ? this.shake(address, true) : null;
+      const outcome = failure === null ? this.runHandshake(address, true) : null;
       done(outcome?.kind === 'fetched' ? outcome.fetched : null);
     });
   }
@@ -81,7 +81,7 @@ class SimKeyring extends Keyring {
       (isProven: boolean): ControlClient['call'] =>
       (address, method, request, deadlineMs, done) => {
         if (!isProven) this.network.unprovenCalls.add(method);
-        if (this.getsThrough(address, isProven))
+        if (this.isAccepted(address, isProven))
           controlClient.call(address, method, request, deadlineMs, done);
         else timers.after(1, () => done({ code: 'UNAVAILABLE', message: `${address} refuses` }, null));
       };
@@ -107,7 +107,7 @@ class SimKeyring extends Keyring {
       send: (to, channel, frame) => {
         const link = channel === 'raft' ? links.get(to) : undefined;
         if (link !== undefined && clock.monoMs() > link.untilMs) {
-          link.isUp = this.getsThrough(link.address, true);
+          link.isUp = this.isAccepted(link.address, true);
           link.untilMs = clock.monoMs() + LINK_MS;
         }
         return link?.isUp !== false && peers.send(to, channel, frame);
@@ -115,12 +115,12 @@ class SimKeyring extends Keyring {
     };
   }
 
-  private getsThrough(address: string, isProven: boolean): boolean {
-    if (isProven) return this.shake(address, false)?.kind === 'accepted';
+  private isAccepted(address: string, isProven: boolean): boolean {
+    if (isProven) return this.runHandshake(address, false)?.kind === 'accepted';
     return !this.network.keyrings.has(address);
   }
 
-  private shake(address: string, isFetch: boolean): Outcome | null {
+  private runHandshake(address: string, isFetch: boolean): Outcome | null {
     const other = this.network.keyrings.get(address);
     if (other === undefined) return null;
     return shakeHands(

@@ -20,7 +20,7 @@ export class MemoryWorld extends DoctorWorld {
     let world: MemoryWorld | null = null;
     const made: MemoryWorld = new MemoryWorld(shards, seed, {
       nodes,
-      isUnfounded: true,
+      skipsBootstrap: true,
       createNode: (ports, settings, onRaft, onKv) => {
         const machine = world?.cluster.machines.find((other) => other.settings === settings);
         if (machine === undefined) return nodeUnderTest(null)(ports, settings, onRaft, onKv);
@@ -83,13 +83,13 @@ export class MemoryWorld extends DoctorWorld {
       return own;
     };
     return {
-      onRole: (...told) => checkers()?.onRole(...told),
-      onAppend: (...told) => checkers()?.onAppend(...told),
-      onCommit: (...told) => checkers()?.onCommit(...told),
-      onApply: (...told) => checkers()?.onApply(...told),
-      onSnapshot: (...told) => checkers()?.onSnapshot(...told),
-      onMachineFailure: (...told) => checkers()?.onMachineFailure(...told),
-      onMap: (...told) => checkers()?.onMap(...told),
+      onRole: (...args) => checkers()?.onRole(...args),
+      onAppend: (...args) => checkers()?.onAppend(...args),
+      onCommit: (...args) => checkers()?.onCommit(...args),
+      onApply: (...args) => checkers()?.onApply(...args),
+      onSnapshot: (...args) => checkers()?.onSnapshot(...args),
+      onMachineFailure: (...args) => checkers()?.onMachineFailure(...args),
+      onMap: (...args) => checkers()?.onMap(...args),
     };
   }
 }

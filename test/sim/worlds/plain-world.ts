@@ -44,7 +44,7 @@ export class PlainWorld {
       /** Creates the nodes, for tests that run builds other than the current one. */
       readonly createNode?: CreateSimNode;
       /** Starts the nodes, but leaves creating the cluster to the test. */
-      readonly isUnfounded?: boolean;
+      readonly skipsBootstrap?: boolean;
     } = {},
   ) {
     const prng = new Prng(seed);
@@ -79,7 +79,7 @@ export class PlainWorld {
     };
     let founded = false;
     for (const machine of this.cluster.machines) this.cluster.start(machine);
-    if (options.isUnfounded === true) return;
+    if (options.skipsBootstrap === true) return;
     this.cluster.init(() => {
       founded = true;
     });
@@ -119,19 +119,19 @@ export class PlainWorld {
 
   /** The coordinator's view of the cluster, queried through any machine. Null while there is no coordinator. */
   look(): ClusterResponse | null {
-    let told: ClusterResponse | null = null;
+    let view: ClusterResponse | null = null;
     const machine = this.cluster.machines.find(({ life }) => life !== null);
     if (machine === undefined) return null;
-    this.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (told = response));
+    this.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (view = response));
     this.run(20);
-    return told;
+    return view;
   }
 
   /** Returns the response, or the rejection message. */
-  manage(wish: AdminRequest, isDryRun = false): ManageResponse | string {
+  manage(adminRequest: AdminRequest, isDryRun = false): ManageResponse | string {
     let answer: ManageResponse | string = 'no answer';
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
-    const request = { ...wish, dryRun: isDryRun, forwarded: false };
+    const request = { ...adminRequest, dryRun: isDryRun, forwarded: false };
     this.cluster.call(machine, 'manage', request, (failure, response) => {
       answer = response ?? `${failure?.code ?? ''}: ${failure?.message ?? ''}`;
     });
@@ -150,14 +150,14 @@ export class PlainWorld {
    * Starts a hand-over, and returns its plan's id as soon as the meta group has the plan. Throws if the request is
    * rejected.
    */
-  beginHandOver(wish: AdminRequest): number {
+  beginHandOver(adminRequest: AdminRequest): number {
     const newest = (): number => this.checkers.truth.state?.plans.findLast((plan) => plan.handOver)?.id ?? 0;
     const before = newest();
-    const request = { ...wish, dryRun: false, forwarded: false };
+    const request = { ...adminRequest, dryRun: false, forwarded: false };
     let problem: string | null = null;
     this.cluster.call(this.leaderOf(0), 'manage', request, (failure) => (problem = failure?.message ?? null));
-    this.stepUntil(wish.action, SETTLED_MS, () => newest() !== before || problem !== null);
-    if (problem !== null) throw new Error(`${JSON.stringify(wish)}: ${String(problem)}`);
+    this.stepUntil(adminRequest.action, SETTLED_MS, () => newest() !== before || problem !== null);
+    if (problem !== null) throw new Error(`${JSON.stringify(adminRequest)}: ${String(problem)}`);
     return newest();
   }
 
@@ -190,8 +190,8 @@ export class PlainWorld {
     this.handOver(movingSlots(firstSlot, lastSlot, to));
   }
 
-  private handOver(wish: AdminRequest): number {
-    const { state, handOver } = this.finish(this.beginHandOver(wish));
+  private handOver(adminRequest: AdminRequest): number {
+    const { state, handOver } = this.finish(this.beginHandOver(adminRequest));
     assert.equal(state, 'done');
     return must(handOver, 'hand-over').target;
   }

@@ -109,9 +109,9 @@ export function endsOf(world: PlainWorld, isFromLeader = true): Ends {
 }
 
 /** Requests a plan, and returns its id as soon as the response arrives. */
-export function begin(world: PlainWorld, wish: AdminRequest): number {
+export function begin(world: PlainWorld, adminRequest: AdminRequest): number {
   let id = 0;
-  const request = { ...wish, dryRun: false, forwarded: false };
+  const request = { ...adminRequest, dryRun: false, forwarded: false };
   world.cluster.call(world.leaderOf(0), 'manage', request, (failure, answer) => {
     expect([failure, answer?.plan?.state]).toEqual([null, 'running']);
     id = answer?.plan?.id ?? 0;

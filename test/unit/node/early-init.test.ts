@@ -7,7 +7,7 @@ import { PlainWorld } from '../../sim/worlds/plain-world.js';
 import { WORLD } from '../../sim/world/loop.js';
 
 it('creates the cluster with the first call that reaches the server', () => {
-  const world = new PlainWorld(2, 7, { isUnfounded: true });
+  const world = new PlainWorld(2, 7, { skipsBootstrap: true });
   const { cluster, loop } = world;
   const [machine] = cluster.machines;
   if (machine === undefined) throw new Error('no machine');

@@ -1,21 +1,21 @@
 /** Mutants that each break one rule about removed replicas, which a late message or a restart must not bring back. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
-const BIRTHS: ArenaOptions = { kind: 'births' };
+const LIFECYCLE: ArenaOptions = { kind: 'lifecycle' };
 
-export const BIRTH_MUTANTS: readonly Mutant[] = [
+export const LIFECYCLE_MUTANTS: readonly Mutant[] = [
   {
     name: 'no-tombstone',
     rule: 'a removed replica leaves a tombstone, which outlives the process',
-    arena: BIRTHS,
+    arena: LIFECYCLE,
     file: 'src/storage/log/log-store.ts',
     find: '    this.records.tombstone(group, replica);\n    this.writer.put();\n',
     replace: '',
   },
   {
     name: 'tombstone-ignored',
-    rule: 'a late message does not bring a removed replica back: it would vote and acknowledge with an empty disk',
-    arena: BIRTHS,
+    rule: 'a late message does not recreate a removed replica, which would vote and acknowledge with an empty disk',
+    arena: LIFECYCLE,
     file: 'src/node/replicas/lifecycle.ts',
     find: 'if (to <= store.tombstoneOf(group)) {',
     replace: 'if (to < 0) {',
@@ -29,8 +29,8 @@ export const BIRTH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'removal-without-confirmation',
-    rule: 'a replica is deleted only when the meta group confirms that it is no member',
-    arena: BIRTHS,
+    rule: 'a replica is deleted only when the meta group confirms that it is not a member',
+    arena: LIFECYCLE,
     file: 'src/node/replicas/lifecycle.ts',
     find: 'if (known !== null && confirmsRemoval(known, removal))',
     replace: 'if (known !== null)',

@@ -10,7 +10,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const GROUP = 1;
 
-class InventedReports extends PlainWorld {
+class ForgedReports extends PlainWorld {
   private readonly client = this.network.control(this.loop.owner()).client;
 
   constructor(seed: number) {
@@ -62,7 +62,7 @@ class InventedReports extends PlainWorld {
 }
 
 test('E130 node-to-node requests are rejected on the client port', () => {
-  const world = new InventedReports(151);
+  const world = new ForgedReports(151);
   const { configurationVersion, highestId } = world.members;
   const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
   expect(world.report('grpc', none)).toMatchObject({ code: 'REFUSED' });
@@ -72,7 +72,7 @@ test('E130 node-to-node requests are rejected on the client port', () => {
 });
 
 test('E131 the meta group rejects a report that no leader could have sent', () => {
-  const world = new InventedReports(152);
+  const world = new ForgedReports(152);
   const { configurationVersion, highestId, replicas } = world.members;
   const next = { configurationVersion: configurationVersion + 1, highestId, replicas };
   const [first, ...others] = replicas;
@@ -96,7 +96,7 @@ test('E131 the meta group rejects a report that no leader could have sent', () =
 });
 
 test('E132 the map alone cannot cause the deletion of a replica that is still a member of its group', () => {
-  const world = new InventedReports(153);
+  const world = new ForgedReports(153);
   const { configurationVersion, highestId, replicas } = world.members;
   const one = { configurationVersion: configurationVersion + 1, highestId, replicas: replicas.slice(0, 1) };
   expect(world.report('peer', one)).toBeNull();

@@ -20,8 +20,8 @@ const STEPS = 40;
 const POLL_MS = 1500;
 
 /** A replica was wrongly created or deleted. */
-export class BirthViolation extends Error {
-  override readonly name = 'BirthViolation';
+export class LifecycleViolation extends Error {
+  override readonly name = 'LifecycleViolation';
 
   constructor(
     readonly rule: string,
@@ -50,23 +50,23 @@ interface Members {
   here: ReplicaId;
 }
 
-export function runBirthsArena(seed: number): void {
+export function runLifecycleArena(seed: number): void {
   const prng = new Prng(seed);
   const world = new StorageWorld(seed);
   const members: Members = { version: 1, highestId: 3, here: 3 };
   /** Durably removed, so a crash can't undo it. */
-  let removedForEver = 0;
+  let durablyRemoved = 0;
   let store = world.open();
   for (let life = 0; life < LIVES; life++) {
-    const node = new Node(world, store, members, removedForEver);
+    const node = new Node(world, store, members, durablyRemoved);
     for (let step = 0; step < STEPS; step++) node.act(prng);
-    removedForEver = node.removedForEver;
+    durablyRemoved = node.durablyRemoved;
     store = world.reopen(prng.chance(0.5) ? 'kill' : 'power');
   }
 }
 
 class Node {
-  removedForEver: ReplicaId;
+  durablyRemoved: ReplicaId;
   /** Removed since the last start, whether durably or not. */
   private removed: ReplicaId;
   private replica: StandIn | null = null;
@@ -76,10 +76,10 @@ class Node {
     private readonly world: StorageWorld,
     private readonly store: LogStore,
     private readonly members: Members,
-    removedForEver: ReplicaId,
+    durablyRemoved: ReplicaId,
   ) {
-    this.removedForEver = removedForEver;
-    this.removed = removedForEver;
+    this.durablyRemoved = durablyRemoved;
+    this.removed = durablyRemoved;
     const host = {
       replica: () => this.replica,
       removeReplica: () => this.onGone(),
@@ -102,13 +102,13 @@ class Node {
       report: (_group, _members, done) => done(this.state()),
       askGroup: (group, done) => done(membersOf(this.state(), group)),
       recover: (recovered, done) => {
-        this.onBorn(recovered);
+        this.checkCreated(recovered);
         done();
       },
       onRemoving: () => undefined,
       removed: new Counter(),
     });
-    for (const group of store.recovered.groups) this.onBorn(group);
+    for (const group of store.recovered.groups) this.checkCreated(group);
   }
 
   act(prng: Prng): void {
@@ -155,10 +155,10 @@ class Node {
     };
   }
 
-  private onBorn({ group, replica, configuration, suspect }: RecoveredGroup): void {
+  private checkCreated({ group, replica, configuration, suspect }: RecoveredGroup): void {
     if (replica <= this.removed) {
       const what = `replica ${replica} lives, ${this.removed} was removed here`;
-      throw new BirthViolation('a removed replica never comes back', what);
+      throw new LifecycleViolation('a removed replica never comes back', what);
     }
     this.replica = { group, id: replica, suspect, configuration, raft: { role: 'follower' } };
   }
@@ -166,7 +166,10 @@ class Node {
   private onGone(): void {
     const { id } = must(this.replica, 'replica');
     if (id === this.members.here)
-      throw new BirthViolation('no member is deleted', `replica ${id} is the member here, and was deleted`);
+      throw new LifecycleViolation(
+        'no member is deleted',
+        `replica ${id} is the member here, and was deleted`,
+      );
     this.removed = Math.max(this.removed, id);
     this.replica = null;
   }
@@ -174,6 +177,6 @@ class Node {
   private flush(): void {
     const { removed, store, world } = this;
     if (store.dirty && !store.writing) world.flush(store);
-    this.removedForEver = Math.max(this.removedForEver, removed);
+    this.durablyRemoved = Math.max(this.durablyRemoved, removed);
   }
 }

@@ -10,15 +10,15 @@ import type { Machine } from '../world/cluster.js';
 
 /** The meta group's leader, as reported by each running machine. */
 function coordinators(world: PlainWorld): Set<number> {
-  const told = new Set<number>();
+  const reported = new Set<number>();
   for (const machine of world.cluster.machines) {
     if (machine.life === null) continue;
     let answer: ClusterResponse | null = null;
     world.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (answer = response));
     world.run(50);
-    told.add((answer as ClusterResponse | null)?.coordinator ?? 0);
+    reported.add((answer as ClusterResponse | null)?.coordinator ?? 0);
   }
-  return told;
+  return reported;
 }
 
 function startAlone(world: PlainWorld, machine: Machine, value: string): void {
@@ -40,8 +40,8 @@ test('E140 one of two independent recoveries steps down and reports what is lost
     world.cluster.start(one);
     world.cluster.start(three);
     world.until('one coordinator', 30_000, () => {
-      const told = coordinators(world);
-      return told.size === 1 && !told.has(0) ? null : [...told].join();
+      const reported = coordinators(world);
+      return reported.size === 1 && !reported.has(0) ? null : [...reported].join();
     });
     const lost = (): string[] =>
       [one, two]
