@@ -83,7 +83,7 @@ export function readProcessStats(): ProcessStats {
 
 /** Enough for a node without clients: the program, log, checkpoints, listeners, and links to a few dozen nodes. */
 const RESERVED_MIN = 256;
-/** With a higher open file limit, this fraction of it is reserved, for clusters with many nodes. */
+/** This fraction of the limit is reserved in addition to `RESERVED_MIN`, for clusters with many nodes. */
 const RESERVED_RATIO = 1 / 16;
 /** The fractions of the reserved descriptors that go to a store's files and to HTTP connections. */
 const STORE_RATIO = 1 / 2;

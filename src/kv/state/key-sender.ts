@@ -36,8 +36,8 @@ import type { Databases } from './databases.js';
 import type { KeyLinks } from './key-links.js';
 
 /**
- * The work limits per batch, in items or records: a millisecond or two for the walk, and a few milliseconds for
- * changes.
+ * The work limits per batch, in items or records. They allow a millisecond or two for the walk, and a few
+ * milliseconds for changes.
  */
 const COPY_WORK_MAX = 2048;
 const CHANGES_WORK_MAX = 16_384;
@@ -51,8 +51,8 @@ const IDLE_MS_MAX = 60_000;
 const QUEUE_CHUNK_BYTES = 64 * 1024;
 
 /**
- * The sender keeps the last sent version of a collection that has at least this charge, or that changed during the
- * copy.
+ * The sender keeps the last version that it sent of a collection if the collection uses at least this much
+ * memory, or if it changed during the copy.
  */
 const BASE_BYTES_MIN = 64 * 1024;
 const BASES_MAX = 65_536;
@@ -139,7 +139,7 @@ export class KeySender {
   private copiedKeys = 0;
   private readonly item = new Item();
 
-  /** The last batch and its token, and the token before it. A token is a digest of all batches so far. */
+  /** The last batch, its token, and the previous token. A token is a digest of all batches so far. */
   private batch: Uint8Array | null = null;
   private token = 0;
   private previousToken = 0;
@@ -285,7 +285,7 @@ export class KeySender {
 
   /**
    * The next database to walk, or -1 when all are done. The largest comes first, so that a small, frequently flushed
-   * database has little time to break the copy.
+   * database is walked last, when a flush is least likely to abort the copy.
    */
   private nextDatabase(): number {
     const begun = this.walks.findIndex((walk) => walk?.isDone === false);

@@ -76,7 +76,7 @@ export function describeRisks({ lastQuorum, unreplicated, unavailable, waitingFo
   const others = `node ${waitingFor.join(', ')}`;
   return [
     ...reason(lastQuorum, `the node is needed for a quorum while replicas on ${others} are unavailable`),
-    ...reason(unreplicated, 'there are too few replicas to lose one'),
+    ...reason(unreplicated, 'there are too few replicas to keep a quorum without the node'),
     ...reason(unavailable, 'there is no quorum even with the node'),
   ];
 }

@@ -163,7 +163,7 @@ function buildReplica(
   const raft = deps.createRaft(raftOptions(deps, recovered, suspect !== null), {
     hardState: {
       ...recovered.hardState,
-      // Committed entries would be applied, which must not happen without a state.
+      // Without a state, keep the commit index at the applied index so that no entries are applied.
       commit: stateLost ? appliedIndex : Math.max(recovered.hardState.commit, appliedIndex),
     },
     configuration: recovered.configuration,
@@ -203,7 +203,7 @@ function usesLeases(deps: RecoveryDeps, group: GroupId): boolean {
   return deps.settings.reads === 'lease' && group !== META_GROUP;
 }
 
-/** The error of a clock with millisecond resolution. */
+/** Allows for the rounding error of a clock with millisecond resolution. */
 const LEASE_MARGIN_MS = 2;
 
 function leaseOptions(deps: RecoveryDeps): LeaseOptions {

@@ -203,8 +203,8 @@ export abstract class KeyScan extends MultiShardScan {
   protected abstract onPage(cursor: number): boolean;
 
   /**
-   * Called when the cursor has read the last key in those slots. Returns true if it was moved to other slots and
-   * continues.
+   * Called after the last key in the slots that the shard owns. Returns true if the cursor was moved to
+   * other slots and should continue.
    */
   protected abstract onRangeEnd(cursor: number): boolean;
 

@@ -27,7 +27,7 @@ export class ClientTransaction {
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   private queue: QueuedCommands | null = null;
-  /** How much of the input budget the queue holds, and the budget itself. */
+  /** The bytes that the queue has reserved from the input budget, `input`. */
   private heldBytes = 0;
   private input: InputBudget | null = null;
 
@@ -100,7 +100,7 @@ const ENDS_AT = 6;
  *
  *   (u16 row | u32 count | u32 end of each argument, relative to the first argument | bytes of all arguments)…
  *
- * One command at a time is current, and is exposed through the `Arguments` interface.
+ * The `Arguments` interface exposes one command at a time, called the current command.
  */
 export class QueuedCommands implements Arguments {
   /** Number of commands. */
