@@ -174,7 +174,7 @@ it('a drain begins although a node that is needed for it is down, and the answer
   world.down.add(4);
   const problems = [
     'each shard should have 3 replicas, but only 2 nodes accept replicas',
-    expect.stringMatching(/^node 3 is leaving, but no other node can take its replicas of \d shards$/),
+    expect.stringMatching(/^node 3 is leaving, but no other node can take its replicas of 1 shard$/),
     'node 3 is leaving, but no other node can take its meta group replica',
     "node 4 is down and can't get replicas until it is back",
   ];
