@@ -1,0 +1,51 @@
+/**
+ * A release archive, `test/releases/VERSION.tar.gz`, records the formats of one released version, so that later builds
+ * can prove that they still read them (docs/decisions/0123-frozen-formats.md). It contains:
+ *
+ *   golden/                  the files of test/golden at that version
+ *   data/                    the data directory of a node that was killed
+ *   backup/, backup.key      an encrypted backup of that node, and its key
+ *   data.json, backup.json   commands that read the data in each of them, and the node's replies
+ */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { extract, pack } from 'tar-stream';
+
+import type { Reply } from '../../chaos/clients/resp-client.js';
+
+/** File contents by path, with forward slashes. */
+export type Files = Map<string, Buffer>;
+
+export type RecordedReplies = [command: string[], reply: Reply][];
+
+const SUFFIX = '.tar.gz';
+
+export const { version: CURRENT_VERSION } = JSON.parse(readFileSync('package.json', 'utf8')) as {
+  version: string;
+};
+
+export function archivePath(version: string): string {
+  return `test/releases/${version}${SUFFIX}`;
+}
+
+export function releasedVersions(): string[] {
+  return readdirSync('test/releases')
+    .filter((name) => name.endsWith(SUFFIX))
+    .map((name) => name.slice(0, -SUFFIX.length));
+}
+
+export async function writeArchive(version: string, files: Files): Promise<void> {
+  const archive = pack();
+  for (const [name, bytes] of files) archive.entry({ name }, bytes);
+  archive.finalize();
+  writeFileSync(archivePath(version), gzipSync(await buffer(archive), { level: 9 }));
+}
+
+export async function readArchive(version: string): Promise<Files> {
+  const archive = extract();
+  archive.end(gunzipSync(readFileSync(archivePath(version))));
+  const files: Files = new Map();
+  for await (const entry of archive) files.set(entry.header.name, await buffer(entry));
+  return files;
+}
