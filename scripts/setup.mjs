@@ -24,9 +24,10 @@ function isInstalled() {
 }
 
 function install() {
-  // Everything goes to standard error, because programs read the output of `npm start`.
-  const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
-  return spawnSync('npm', args, { cwd: root, stdio: ['ignore', 2, 2] }).status === 0;
+  // Everything goes to standard error, because programs read the output of `npm start`. On Windows, npm is a batch
+  // file, which only a shell can run.
+  const command = 'npm ci --include=dev --no-audit --no-fund';
+  return spawnSync(command, { cwd: root, shell: true, stdio: ['ignore', 2, 2] }).status === 0;
 }
 
 if (!isInstalled()) {

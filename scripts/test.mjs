@@ -29,16 +29,17 @@ const checks = [
   ['lint', bin('oxlint', 'bin', 'oxlint')],
   ['format', [...bin('oxfmt', 'bin', 'oxfmt'), '--check']],
 ];
-const LOW_PRIORITY = ['nice', '-n', '10'];
+const LOW_PRIORITY = Math.min(os.getPriority() + 10, os.constants.priority.PRIORITY_LOW);
 
 /** Returns the exit code. */
-function run([program, ...args], environment = {}) {
+function run([program, ...args], priority, environment = {}) {
   return new Promise((resolve) => {
     const child = spawn(program, args, {
       cwd: root,
       stdio: 'inherit',
       env: { ...process.env, ...environment },
     });
+    if (priority !== undefined && child.pid !== undefined) os.setPriority(child.pid, priority);
     child.on('close', (code) => resolve(code ?? 1));
     child.on('error', () => resolve(1));
   });
@@ -48,18 +49,18 @@ const total = { passed: 0, failed: 0, skipped: 0 };
 /** Printed last, so that a truncated CI log still shows them. */
 const failures = [];
 
-async function runStep(name, command) {
+async function runStep(name, command, priority) {
   const startedMs = performance.now();
-  const code = await run(command);
+  const code = await run(command, priority);
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds} s)`);
   total[code === 0 ? 'passed' : 'failed']++;
 }
 
-async function runTests(options, prefix = []) {
+async function runTests(options, priority) {
   const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-test-'));
   const counts = path.join(folder, 'counts.json');
-  const code = await run([...prefix, ...bin('vitest', 'vitest.mjs'), 'run', ...options], {
+  const code = await run([...bin('vitest', 'vitest.mjs'), 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
   });
@@ -90,7 +91,7 @@ async function runForeground() {
 
 async function runBackground() {
   for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
-    await runStep(name, [...LOW_PRIORITY, ...command]);
+    await runStep(name, command, LOW_PRIORITY);
   if (picked.length === 0)
     await runTests(isShort ? projects('quick') : projects('quick', 'sim'), LOW_PRIORITY);
 }

@@ -20,7 +20,9 @@ export const EXTERNAL_PACKAGES = [
 
 /** The licenses of all packages that these files belong to. */
 export function licensesOf(files) {
-  const folders = new Set(files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file)?.[0]));
+  const folders = new Set(
+    files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file.replaceAll(path.sep, '/'))?.[0]),
+  );
   folders.delete(undefined);
   const texts = [...folders].sort().map((folder) => {
     const { name, version, license } = JSON.parse(

@@ -8,7 +8,7 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { SourceMap, type SourceMapPayload } from 'node:module';
 import path from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build, type Plugin as EsbuildPlugin } from 'esbuild';
 import type { Plugin } from 'vitest/config';
 
@@ -83,8 +83,9 @@ export function bundledTests(): Plugin {
 
 /** Maps the bundle positions in a stack trace to source positions. */
 export function withSourcePositions(stack: string): string {
-  const position = /file:\/\/(\S+\/\.building-tests-\S+\.js):(\d+):(\d+)/g;
-  return stack.replace(position, (whole, file: string, line: string, column: string) => {
+  const position = /(file:\/\/\S+\/\.building-tests-\S+\.js):(\d+):(\d+)/g;
+  return stack.replace(position, (whole, url: string, line: string, column: string) => {
+    const file = fileURLToPath(url);
     if (!existsSync(`${file}.map`)) return whole;
     const map = new SourceMap(JSON.parse(readFileSync(`${file}.map`, 'utf8')) as SourceMapPayload);
     const found = map.findEntry(Number(line) - 1, Number(column) - 1);
