@@ -26,6 +26,7 @@ interface UserOptions extends RightOptions {
   /** False after `--no-password`. */
   readonly password?: boolean;
   readonly keepOld?: boolean;
+  readonly replace?: boolean;
 }
 
 export function defineUser(user: Command, { cluster }: CommandSetup): void {
@@ -38,7 +39,11 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
   cluster.define(
     withUserOptions(named('add', 'add a user'))
       .option(...NEW_PASSWORD)
-      .option('--no-password', 'allow login only with tokens or certificates'),
+      .option('--no-password', 'allow login only with tokens or certificates')
+      .option(
+        '--replace',
+        'if the user exists, replace their passwords, permissions and quotas, and revoke their tokens',
+      ),
     add,
     {
       examples: [
@@ -147,10 +152,10 @@ async function listUsers(run: CommandRun): Promise<void> {
 
 async function add(run: CommandRun, name: string, options: UserOptions): Promise<void> {
   const password = options.password === false ? [] : [await passwordRule(run, name, options)];
-  const { users } = await callUsers(run, 'addUser', {
-    name,
-    rules: ['on', ...password, ...(await userRulesOf(options))],
-  });
+  const rules = ['on', ...password, ...(await userRulesOf(options))];
+  const { users } = options.replace
+    ? await callUsers(run, 'setUser', { name, rules: ['reset', ...rules] })
+    : await callUsers(run, 'addUser', { name, rules });
   await show(run, users, name);
   const ofDefault = users.find((user) => user.name === 'default')?.rules ?? [];
   if (ofDefault.includes('on') && ofDefault.includes('nopass')) run.printNote(STILL_OPEN);
