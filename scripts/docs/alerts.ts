@@ -323,11 +323,31 @@ export const ALERTS: readonly Alert[] = [
 ];
 
 export function alertRules(): string {
+  return rulesFile((expr) => expr, {});
+}
+
+/**
+ * The rules for the Helm chart, which replaces the two placeholders. They select only one release's metrics, because
+ * several releases may share a Prometheus server.
+ */
+export function chartAlertRules(): string {
+  const scope = 'namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"';
+  const scoped = (expr: string): string =>
+    expr
+      .replace('{job="quorate"}', '')
+      .replaceAll(/\b(up|quorate_\w+)\b(?:\{([^}]*)\})?/g, (_, metric: string, matchers?: string) =>
+        matchers === undefined ? `${metric}{${scope}}` : `${metric}{${scope},${matchers}}`,
+      );
+  // Aggregation drops the namespace label, which Alertmanager routes by.
+  return rulesFile(scoped, { namespace: 'RELEASE_NAMESPACE' });
+}
+
+function rulesFile(rewrite: (expr: string) => string, labels: Readonly<Record<string, string>>): string {
   const rules = ALERTS.map(({ name, expr, holds, severity, means, subject, todo }) => ({
     alert: name,
-    expr,
+    expr: rewrite(expr),
     for: holds,
-    labels: { severity },
+    labels: { severity, ...labels },
     annotations: { summary: `{{ $labels.node }}: ${means}${subject === undefined ? '' : ` (${subject})`}`, description: `Next: ${todo}.` },
   }));
   const text = stringify({ groups: [{ name: 'quorate', rules }] }, { lineWidth: 0 });

@@ -2,7 +2,7 @@
 import path from 'node:path';
 
 import { benchmarksPage } from '../bench/results/docs-table.js';
-import { alertRules } from './alerts.js';
+import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
 import { flagDefaults } from './flag-defaults.js';
@@ -16,5 +16,6 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),
   'deploy/prometheus/alerts.yml': alertRules,
+  'deploy/helm/quorate/files/alerts.yml': chartAlertRules,
   'deploy/grafana/dashboards/quorate.json': dashboard,
 };

@@ -1,0 +1,35 @@
+{{- /*
+Creates the cluster unless it exists, and then the users. This isn't a post-install hook, because `helm install --wait`
+runs those only when the pods are ready, and they aren't ready without a cluster.
+*/}}
+{{- $args := list "init" "--nodes" .Values.nodes "--if-needed" "--wait" "10m" "--replicas" .Values.bootstrap.replicas "--shards" .Values.bootstrap.shards }}
+{{- $steps := list (dict "name" "init" "args" (toStrings $args)) }}
+
+{{- $users := .Values.auth.users }}
+{{- $secret := include "quorate.authSecret" . }}
+{{- if and .Values.monitoring.serviceMonitor.enabled (not .Values.insecure) }}
+{{- $users = append $users (dict "name" "metrics" "rules" "+quorate|metrics" "passwordSecret" (dict "name" $secret "key" "metrics-password")) }}
+{{- end }}
+{{- if and .Values.backup.enabled (not .Values.insecure) }}
+{{- $users = append $users (dict "name" "backup" "rules" "+quorate|backup +quorate|status" "passwordSecret" (dict "name" $secret "key" "backup-password")) }}
+{{- end }}
+{{- range $users }}
+{{- $args := list "user" "add" .name "--replace" }}
+{{- range .roles }}{{ $args = append $args (printf "--role=%s" .) }}{{ end }}
+{{- with .rules }}{{ $args = append $args (printf "--rules=%s" .) }}{{ end }}
+{{- $steps = append $steps (dict "name" (printf "user-%s" .name) "args" $args "passwordSecret" .passwordSecret) }}
+{{- end }}
+
+{{- $pod := include "quorate.adminPod" (dict "root" . "component" "init" "steps" $steps) }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- /* A Job can't be changed or run again, so each revision and each pod template gets a new one. */}}
+  name: {{ include "quorate.name" . }}-init-{{ print .Release.Revision $pod | sha256sum | trunc 8 }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+    app.kubernetes.io/component: init
+spec:
+  backoffLimit: 20
+  template: {{- $pod | nindent 4 }}

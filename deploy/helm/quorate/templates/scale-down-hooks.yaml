@@ -1,0 +1,40 @@
+{{- /*
+Drains surplus nodes before Helm lowers the number of pods, and removes them afterward. A preStop hook can't do this,
+because it can't distinguish a scale-down from a restart.
+*/}}
+{{- if .Values.scaleDownHooks }}
+{{- $name := include "quorate.name" . }}
+{{- $remaining := include "quorate.podHosts" (dict "root" . "count" .Values.nodes "suffix" "") }}
+
+{{- /*
+An upgrade that is known to remove no pod skips the drain, so that it can repair a cluster that is down. A rollback runs
+the hooks that were stored with its target revision, which can't know how many pods there will be by then.
+*/}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $drainEvents := "pre-upgrade,pre-rollback" }}
+{{- if and $live (le (int $live.spec.replicas) (int .Values.nodes)) }}{{ $drainEvents = "pre-rollback" }}{{ end }}
+
+{{- $flags := list "--all-except" $remaining "--yes" "--timeout" "60m" }}
+{{- $drain := dict "name" "drain" "args" (concat (list "node" "drain" "--undrain") $flags) }}
+{{- $remove := dict "name" "remove" "args" (concat (list "node" "remove") $flags) }}
+{{- $before := dict "name" "drain" "events" $drainEvents "steps" (list $drain) }}
+{{- /* Here, the drain step puts nodes back into service after a scale-down that was abandoned. */}}
+{{- $after := dict "name" "remove" "events" "post-upgrade,post-rollback" "steps" (list $drain $remove) }}
+{{- range list $before $after }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ .name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: {{ .name }}
+  annotations:
+    helm.sh/hook: {{ .events }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 3
+  template: {{- include "quorate.adminPod" (dict "root" $ "component" .name "steps" .steps) | nindent 4 }}
+{{- end }}
+{{- end }}

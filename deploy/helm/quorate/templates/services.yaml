@@ -1,0 +1,36 @@
+{{- /* One Service for clients, and a headless one that gives each pod a stable DNS name. */}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "quorate.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "quorate.nodeLabels" . | nindent 4 }}
+  ports:
+    - { name: redis, port: 7379, targetPort: redis }
+    - { name: grpc, port: 7600, targetPort: grpc }
+    - { name: http, port: 7700, targetPort: http }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "quorate.name" . }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+    app.kubernetes.io/component: node
+spec:
+  clusterIP: None
+  {{- /* Nodes must reach each other to become ready, and while they shut down. */}}
+  publishNotReadyAddresses: true
+  selector: {{- include "quorate.nodeLabels" . | nindent 4 }}
+  ports:
+    - { name: redis, port: 7379, targetPort: redis }
+    - { name: grpc, port: 7600, targetPort: grpc }
+    - { name: peer, port: 7650, targetPort: peer }
+    - { name: http, port: 7700, targetPort: http }

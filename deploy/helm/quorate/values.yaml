@@ -1,0 +1,134 @@
+# Default values for the Quorate chart. See docs/operations/kubernetes.md in the Quorate repository.
+
+image:
+  # Build the image from the repository's Dockerfile, and push it to a registry that your cluster can pull from.
+  repository: quorate
+  # The default is the chart's appVersion.
+  tag: ''
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# The number of pods, each of which runs one node. Change it only with `helm upgrade`, which drains surplus nodes first.
+nodes: 3
+
+# These apply only when the cluster is created.
+bootstrap:
+  # Replicas per shard. To change this later, run `quorate config set replicas N`.
+  replicas: 3
+  # Shards to start with. They split automatically as they grow.
+  shards: 1
+
+# For evaluation only: clients need no password and no TLS. Nodes still authenticate each other with certificates.
+insecure: false
+
+# Without an existing Secret or cert-manager, the chart generates a CA and a certificate that are valid for ten years.
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt.
+  existingSecret: ''
+  certManager:
+    enabled: false
+    # An issuer that only this cluster uses, such as { name: quorate, kind: Issuer }. By default, the chart creates one.
+    issuerRef: {}
+  # More DNS names for the certificate, such as a load balancer's.
+  extraDnsNames: []
+
+auth:
+  # A Secret with admin-password, plus metrics-password for the ServiceMonitor and backup-password for backups.
+  # By default, the chart generates one.
+  existingSecret: ''
+  # Users to create or update on every install and upgrade. For example:
+  #   - name: shop
+  #     passwordSecret: { name: shop-quorate, key: password }
+  #     roles: []
+  #     rules: '~cart:* +@read +@write +@connection'
+  users: []
+
+# Node settings by name, such as { logLevel: debug, memory.max: 1gb }. See docs/reference/settings.md.
+settings: {}
+
+# A node uses about one core, and by default keeps up to half of its memory limit in data.
+resources:
+  requests: { cpu: '1', memory: 2Gi }
+  limits: { memory: 2Gi }
+
+# Kubernetes doesn't allow changes to these after the installation.
+persistence:
+  size: 10Gi
+  # Empty means the default storage class.
+  storageClass: ''
+
+# With `required`, a pod stays pending rather than share a host or unbalance the zones. `preferred` is best effort.
+spread:
+  hosts: required
+  zones: preferred
+
+# How long a terminating pod keeps serving while a shard would lose its quorum without it.
+# Otherwise, a pod exits within seconds.
+shutdownTimeoutSeconds: 3600
+# How long a node can take to load its data before Kubernetes restarts it.
+startupTimeoutSeconds: 900
+
+# The hooks that drain and remove surplus nodes. Without them, lowering `nodes` can lose data.
+scaleDownHooks: true
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+clusterDomain: cluster.local
+
+# These need the Prometheus operator. Use the labels that your Prometheus selects.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+backup:
+  enabled: false
+  schedule: '0 3 * * *'
+  # The number of backups to keep.
+  keep: 14
+  # A backup that takes longer is stopped, so that it can't block later ones.
+  timeoutSeconds: 21600
+  # A Secret with an encryption key in backup.key. Without it, backups aren't encrypted.
+  keySecret: ''
+  # Set either existingClaim, the name of a PersistentVolumeClaim, or s3.url.
+  existingClaim: ''
+  s3:
+    # s3://BUCKET/PATH
+    url: ''
+    region: ''
+    # Only for S3-compatible storage outside AWS.
+    endpoint: ''
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    credentialsSecret: ''
+  # An existing service account, for credentials from a workload identity.
+  serviceAccountName: ''
+  resources:
+    requests: { cpu: 250m, memory: 512Mi }
+    limits: { memory: 1Gi }
+
+# Resources of the Jobs that create the cluster and drain nodes.
+jobResources:
+  requests: { cpu: 100m, memory: 128Mi }
+  limits: { memory: 256Mi }
+
+# These apply to all pods, including those of Jobs. Where the platform assigns user IDs, set the three IDs to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  # Otherwise, Kubernetes makes every file readable by the group on every start, including the cluster secret.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+nodeSelector: {}
+tolerations: []
+priorityClassName: ''
+podLabels: {}
+podAnnotations: {}
