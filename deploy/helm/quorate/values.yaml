@@ -52,11 +52,13 @@ resources:
   requests: { cpu: '1', memory: 2Gi }
   limits: { memory: 2Gi }
 
-# Kubernetes doesn't allow changes to these after the installation.
 persistence:
+  # Kubernetes doesn't allow changes to the size or the class after the installation.
   size: 10Gi
   # Empty means the default storage class.
   storageClass: ''
+  # Retain or Delete the volumes of scaled-down pods. With Delete, `kubectl scale --replicas 0` deletes all data.
+  whenScaled: Retain
 
 # With `required`, a pod stays pending rather than share a host or unbalance the zones. `preferred` is best effort.
 spread:

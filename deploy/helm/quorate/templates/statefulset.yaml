@@ -17,7 +17,7 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   minReadySeconds: 5
-  persistentVolumeClaimRetentionPolicy: { whenScaled: Delete, whenDeleted: Retain }
+  persistentVolumeClaimRetentionPolicy: { whenScaled: {{ .Values.persistence.whenScaled }}, whenDeleted: Retain }
   selector:
     matchLabels: {{- include "quorate.nodeLabels" . | nindent 6 }}
   template:
