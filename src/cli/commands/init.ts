@@ -1,12 +1,14 @@
 /** `quorate init`: creates a cluster from the nodes that are waiting to be initialized. */
 import type { Command } from 'commander';
 
-import { QuorateError, type NodeAddresses } from '../../base/index.js';
+import { QuorateError, type ErrorReason, type NodeAddresses } from '../../base/index.js';
 import type { InitResponse } from '../../ports/index.js';
+import { Interrupt, orFailure, usageError } from '../../operations/cluster.js';
 import { count, durationText } from '../../operations/text.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
+import { clusterIdAtEndpoints } from '../runtime/membership-probe.js';
 import { showProgress } from '../runtime/progress.js';
 
 /** Time allowed for creating the shards and responding, once there are enough nodes. */
@@ -20,12 +22,24 @@ const FIRST_ANSWER_MS = 5_000;
 const RETRY_MS = 250;
 /** A refused connection and the pause after it take less time than this. */
 const REFUSED_MS = 2_000;
+/** With `--if-needed`, a node waits only this long per request, so that no request outlives the command by much. */
+const ATTEMPT_MS = 5_000;
+const ATTEMPT_PAUSE_MS = 1_000;
+/** With `--if-needed`, the failures after which the endpoints are checked again. */
+const RETRIED: ReadonlySet<ErrorReason> = new Set([
+  'UNAVAILABLE',
+  'DEADLINE_EXCEEDED',
+  'OUTCOME_UNKNOWN',
+  'ALREADY_INITIALIZED',
+]);
 
 interface InitOptions {
   readonly shards: number;
   readonly replicas: number;
   readonly wait?: number;
   readonly allowFewer?: boolean;
+  readonly nodes?: number;
+  readonly ifNeeded?: boolean;
 }
 
 export function define(init: Command, { cluster }: CommandSetup): void {
@@ -33,11 +47,17 @@ export function define(init: Command, { cluster }: CommandSetup): void {
     .define(
       init,
       async (run, options: InitOptions) => {
+        checkOptions(options);
+        if (options.ifNeeded === true) return createIfNeeded(run, options);
         const created = await new ClusterCreation(run, options).run();
         run.print(created, describeCluster(created));
       },
       {
-        examples: ['quorate init --endpoint 10.0.0.1:7600', 'quorate init --shards 8 --replicas 5'],
+        examples: [
+          'quorate init --endpoint 10.0.0.1:7600',
+          'quorate init --nodes 3 --if-needed --wait 10m --endpoint n1:7600,n2:7600,n3:7600',
+          'quorate init --shards 8 --replicas 5',
+        ],
         timeoutMs: ANSWER_MS,
         timeoutHelp: 'how long to wait for the response once there are enough nodes',
         waits: 'own',
@@ -56,7 +76,61 @@ export function define(init: Command, { cluster }: CommandSetup): void {
       durationMs,
     )
     .option('--allow-fewer', 'create the cluster even with too few nodes; it will tolerate fewer failures')
-    .addHelpText('after', '\nA cluster is created only once. Running init again fails.');
+    .option(
+      '--nodes <COUNT>',
+      'create the cluster only if this many nodes are up and none belongs to a cluster',
+      countBetween(1, 1000),
+    )
+    .option(
+      '--if-needed',
+      'succeed without changes if an endpoint already belongs to a cluster; requires --nodes',
+    )
+    .addHelpText(
+      'after',
+      '\nA cluster is created only once. Running init again fails, except with --if-needed.',
+    );
+}
+
+function checkOptions({ nodes, replicas, allowFewer, ifNeeded }: InitOptions): void {
+  if (nodes === undefined && ifNeeded === true)
+    throw usageError(
+      '--if-needed requires --nodes, because a node that is down may already belong to a cluster',
+    );
+  if (nodes !== undefined && nodes < replicas && allowFewer !== true)
+    throw usageError(
+      `${replicas} replicas need ${replicas} nodes, but --nodes is ${nodes}`,
+      `start more nodes, or pass --replicas ${nodes}`,
+    );
+}
+
+/** Retries until a cluster exists, whether or not this command creates it (docs/decisions/0122-orchestrators.md). */
+async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<void> {
+  const { shards, replicas, nodes = 0, allowFewer = false, wait = WAIT_MS } = options;
+  const { tty } = run.deps;
+  const untilMs = tty.monoMs() + wait;
+  const attempt = async (): Promise<void> => {
+    const clusterId = await clusterIdAtEndpoints(run);
+    if (clusterId !== '')
+      return run.print({ clusterId, created: false }, [`cluster ${clusterId} already exists`]);
+    const waitMs = Math.min(ATTEMPT_MS, Math.max(0, Math.ceil(untilMs - tty.monoMs())));
+    const request = { shards, replicas, nodes, allowFewer, waitMs };
+    const created = await run.call('init', request, waitMs + run.timeoutMs, interrupted);
+    run.print({ ...created, created: true }, describeCluster(created));
+  };
+  const interrupt = new Interrupt(tty);
+  try {
+    for (let lastMessage = ''; ;) {
+      const failure = await orFailure(attempt());
+      if (!QuorateError.is(failure)) return;
+      if (!RETRIED.has(failure.code) || tty.monoMs() >= untilMs) throw failure;
+      if (failure.message !== lastMessage) run.printNote(`waiting: ${failure.message}`);
+      lastMessage = failure.message;
+      await Promise.race([tty.sleep(ATTEMPT_PAUSE_MS), interrupt.fired]);
+      if (interrupt.hasFired) throw failure;
+    }
+  } finally {
+    interrupt.dispose();
+  }
 }
 
 /** Retries until a node responds, so that one shell command line can start the servers and create the cluster. */
@@ -80,11 +154,17 @@ class ClusterCreation {
   }
 
   private async ask(): Promise<InitResponse> {
-    const { shards, replicas, allowFewer, wait = FIRST_ANSWER_MS } = this.options;
+    const { shards, replicas, nodes, allowFewer, wait = FIRST_ANSWER_MS } = this.options;
     const { deps, timeoutMs } = this.command;
     for (;;) {
       const waitMs = this.leftMs(this.waitMs);
-      const request = { shards, replicas, waitMs, allowFewer: allowFewer === true };
+      const request = {
+        shards,
+        replicas,
+        waitMs,
+        allowFewer: allowFewer === true,
+        ...(nodes === undefined ? {} : { nodes }),
+      };
       this.askedAtMs = deps.tty.monoMs();
       try {
         return await this.command.call('init', request, waitMs + timeoutMs, interrupted);
@@ -102,12 +182,12 @@ class ClusterCreation {
   }
 
   private progress(): string {
-    const { wait = FIRST_ANSWER_MS, replicas } = this.options;
+    const { wait = FIRST_ANSWER_MS, replicas, nodes = replicas } = this.options;
     const isRefused = this.command.deps.tty.monoMs() - this.askedAtMs < REFUSED_MS;
     if (this.unreachable !== '' && isRefused)
       return `${this.unreachable}; waiting up to ${durationText(this.leftMs(wait))} for it to start`;
     const leftMs = this.leftMs(this.waitMs);
-    const waiting = `, waiting up to ${durationText(leftMs)} for ${count(replicas, 'node')} to start`;
+    const waiting = `, waiting up to ${durationText(leftMs)} for ${count(nodes, 'node')} to start`;
     return `creating the cluster${leftMs > 0 ? waiting : ''}`;
   }
 }

@@ -2,12 +2,14 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
+import { usageError } from '../../operations/cluster.js';
 import { parseStatus } from '../../operations/node-status.js';
 import { describeNodes, describeStatus, wholeStatus } from '../output/cluster-text.js';
-import { idNumber } from '../runtime/arguments.js';
+import { hosts, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
+import { leaveAllExcept, type LeaveAction } from '../runtime/node-selection.js';
 import { requestPlan } from '../runtime/plans.js';
 
 const HELP = `
@@ -54,28 +56,66 @@ export function define(node: Command, { cluster }: CommandSetup): void {
         { examples: [`quorate node ${name} 4`] },
       )
       .argument('<NODE>', "the node's id", idNumber);
-  const empty = (action: 'drain' | 'remove', summary: string): Command =>
+  const empty = (action: LeaveAction, summary: string): Command =>
     cluster
       .define(
         node.command(action).description(summary),
-        (run, id: number, { dryRun }: { readonly dryRun?: boolean }) =>
-          requestPlan(run, { action, node: id }, { follows: true, dryRun }),
+        (run, id: number | undefined, options: LeaveOptions) => leave(run, action, id, options),
         {
-          examples: [`quorate node ${action} 3 --dry-run`, `quorate node ${action} 3`],
+          examples: [
+            `quorate node ${action} 3 --dry-run`,
+            `quorate node ${action} --all-except 10.0.0.1,10.0.0.2,10.0.0.3`,
+            `quorate node ${action} 3`,
+          ],
           asks: true,
           waits: 'by default',
         },
       )
-      .argument('<NODE>', "the node's id", idNumber)
+      .argument('[NODE]', "the node's id", idNumber)
+      .option(
+        '--all-except <HOST,…>',
+        `${action} every node that doesn't advertise one of these hosts`,
+        hosts,
+      )
       .option('--dry-run', 'only show what would be moved');
   defineAdmission(
     'add',
     'admit a node that is waiting to join, if the `admission` setting is manual',
     'admit',
   );
-  empty('drain', 'move leaders and replicas off a node');
+  empty('drain', 'move leaders and replicas off a node').option(
+    '--undrain',
+    'with --all-except, put drained nodes on the listed hosts back into service',
+  );
   defineAdmission('undrain', 'put a drained node back into service', 'undrain');
   empty('remove', 'drain a node and permanently remove it from the cluster');
+}
+
+interface LeaveOptions {
+  readonly allExcept?: readonly string[];
+  readonly undrain?: boolean;
+  readonly dryRun?: boolean;
+}
+
+function leave(
+  run: CommandRun,
+  action: LeaveAction,
+  node: number | undefined,
+  { allExcept, undrain = false, dryRun = false }: LeaveOptions,
+): Promise<number | void> {
+  if (allExcept === undefined) {
+    if (node === undefined)
+      throw usageError(
+        "specify a node's id, or --all-except",
+        `run \`quorate node ${action} --help\` for usage`,
+      );
+    if (undrain) throw usageError('--undrain requires --all-except');
+    return requestPlan(run, { action, node }, { follows: true, dryRun });
+  }
+  if (node !== undefined) throw usageError("specify either a node's id or --all-except, not both");
+  if (run.options.wait === false)
+    throw usageError("--all-except always waits, so it can't be used with --no-wait");
+  return leaveAllExcept(run, { action, hosts: allExcept, undrains: undrain, dryRun });
 }
 
 async function canStop(run: CommandRun, node: number): Promise<number> {

@@ -39,6 +39,14 @@ export function endpoints(text: string): string[] {
   );
 }
 
+/** Parses one or more comma-separated host names or IP addresses, and returns them in lowercase. */
+export function hosts(text: string): string[] {
+  const names = text.split(',').map((name) => name.replace(/^\[(.*)\]$/, '$1').toLowerCase());
+  if (names.every((name) => /^[\w.-]+$/.test(name) || /^[\da-f]*:[\da-f]*:[\da-f:.]*$/.test(name)))
+    return names;
+  throw new InvalidArgumentError('Expected hosts without ports, such as 10.0.0.1,10.0.0.2.');
+}
+
 export interface TlsOptions {
   readonly tls?: boolean;
   readonly tlsCa?: string;

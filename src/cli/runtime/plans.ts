@@ -69,9 +69,9 @@ function notPossible(problem: string): string {
 const FIRST_POLL_MS = 100;
 const POLL_MS_MAX = 1_000;
 /** How long to tolerate a missing coordinator. The cluster normally elects a new one quickly. */
-const SILENCE_MS_MAX = 60_000;
+export const SILENCE_MS_MAX = 60_000;
 
-const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
+export const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
   'UNAVAILABLE',
   'DEADLINE_EXCEEDED',
   'OUTCOME_UNKNOWN',

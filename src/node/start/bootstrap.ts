@@ -334,16 +334,27 @@ export class UninitializedNode {
   }
 
   /**
-   * All servers in `join` must be waiting, because an unresponsive one may already be a cluster member. Failed attempts
-   * are retried.
+   * Returns the reason that a cluster can't be created unattended yet, or null if it can. All servers in `join` must be
+   * waiting, because an unresponsive one may already be a cluster member.
    */
-  private createOwnCluster(): void {
-    const { ownCluster, join, self, refusalToBootstrap } = this.deps;
-    if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;
-    if (join.some((address) => address !== self.addresses.grpc && !this.waitingAt.has(address))) return;
-    const instances = this.waiting();
+  private whyIncomplete(instances: readonly Instance[], nodes: number): string | null {
+    const { join, self } = this.deps;
+    const silent = join.filter((address) => address !== self.addresses.grpc && !this.waitingAt.has(address));
+    if (silent.length > 0) return `${self.addresses.grpc} has no response from --join ${silent.join(', ')}`;
     // If two servers have the same address, one of them has exited and will soon be forgotten.
-    if (new Set(instances.map(({ addresses }) => addresses.peer)).size < instances.length) return;
+    if (new Set(instances.map(({ addresses }) => addresses.peer)).size < instances.length)
+      return 'two servers advertise the same peer address';
+    const machines = countMachines(instances.map(({ profile }) => profile));
+    if (machines >= nodes) return null;
+    return `expected ${nodes} nodes, but found only ${machines} (${instances.map((i) => i.addresses.grpc).join(', ')})`;
+  }
+
+  /** Failed attempts are retried. */
+  private createOwnCluster(): void {
+    const { ownCluster, self, refusalToBootstrap } = this.deps;
+    if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;
+    const instances = this.waiting();
+    if (this.whyIncomplete(instances, 1) !== null) return;
     // Every in-memory server would try to create the cluster, so only the one with the lowest instance id does.
     if (this.isInMemory && instances.some(({ instanceId }) => instanceId < self.instanceId)) return;
     this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
@@ -364,6 +375,17 @@ export class UninitializedNode {
       if (timeUp)
         this.failInit('ALREADY_INITIALIZED', 'another init claimed this node; try again to see its outcome');
       else this.deps.timers.after(HELLO_MS, () => this.tryBootstrap());
+      return;
+    }
+    const { nodes = 0 } = request;
+    const incomplete = nodes === 0 ? null : this.whyIncomplete(instances, nodes);
+    if (incomplete !== null) {
+      if (timeUp)
+        this.failInit(
+          'UNAVAILABLE',
+          [incomplete, ...(this.deps.authenticator?.problems() ?? []).slice(0, 1)].join('; '),
+        );
+      else this.deps.timers.after(HELLO_MS / 3, () => this.tryBootstrap());
       return;
     }
     // Once there are enough servers, wait only one call timeout for an unresponsive `--join` address.

@@ -222,15 +222,18 @@ export interface InitRequest {
   readonly replicas: number;
   readonly waitMs: number;
   readonly allowFewer: boolean;
+  /** If set, the cluster is created only if at least this many servers are waiting for one, including the servers at all of the receiver's `--join` addresses. */
+  readonly nodes?: number | undefined;
 }
 export const INIT_REQUEST: pb.JsonMessageType<InitRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): InitRequest => ({ shards: 0, replicas: 0, waitMs: 0, allowFewer: false }),
+  create: (): InitRequest => ({ shards: 0, replicas: 0, waitMs: 0, allowFewer: false, nodes: undefined }),
   readField(m: pb.Draft<InitRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shards = r.expect(tag, 0).uint32(); return;
       case 2: m.replicas = r.expect(tag, 0).uint32(); return;
       case 3: m.waitMs = r.expect(tag, 0).uint32(); return;
       case 4: m.allowFewer = r.expect(tag, 0).bool(); return;
+      case 5: m.nodes = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -239,8 +242,9 @@ export const INIT_REQUEST: pb.JsonMessageType<InitRequest> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 2, pb.clamp32(m.replicas));
     pb.writeUint32(w, 3, pb.clamp32(m.waitMs));
     pb.writeBool(w, 4, m.allowFewer);
+    pb.writeUint32(w, 5, pb.clamp32(m.nodes));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shards: pb.SCALAR_SCHEMAS.uint32, replicas: pb.SCALAR_SCHEMAS.uint32, waitMs: pb.SCALAR_SCHEMAS.uint32, allowFewer: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shards: pb.SCALAR_SCHEMAS.uint32, replicas: pb.SCALAR_SCHEMAS.uint32, waitMs: pb.SCALAR_SCHEMAS.uint32, allowFewer: pb.SCALAR_SCHEMAS.bool, nodes: pb.SCALAR_SCHEMAS.uint32 }, [], ['nodes']),
 });
 
 export interface InitResponse {
