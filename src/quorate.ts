@@ -7,6 +7,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
+import * as platform from './adapters/platform/index.js';
 import type { Certificates } from './adapters/index.js';
 import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
@@ -62,10 +63,8 @@ async function readPage(address: string, page: string): Promise<string | null> {
 
 /** The contexts file, in the user's configuration directory by default. */
 function contextsFile(): string | null {
-  const { QUORATE_CONTEXTS: named, XDG_CONFIG_HOME: settings, HOME: home } = process.env;
-  if (named) return named;
-  const folder = settings || (home && path.join(home, '.config'));
-  return folder ? path.join(folder, 'quorate', 'contexts.json') : null;
+  const folder = platform.userConfigFolder();
+  return process.env['QUORATE_CONTEXTS'] || (folder && path.join(folder, 'quorate', 'contexts.json'));
 }
 
 interface ChaosHarness {
@@ -108,9 +107,8 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   },
   runServer: async (request) => {
     // Do this first, because just loading the server uses a lot of CPU.
-    const { lowerHelperPriority, lowerPriorityWhileStarting } = await import('./adapters/start/index.js');
-    lowerPriorityWhileStarting();
-    lowerHelperPriority();
+    platform.lowerPriorityWhileStarting();
+    platform.lowerHelperPriority();
     return (await import('./roots/server.js')).runServer(request);
   },
   recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
@@ -122,6 +120,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     const harness = (await import(new URL('../chaos/harness.js', import.meta.url).href)) as ChaosHarness;
     return harness.runChaosCommand(request, fileURLToPath(import.meta.url), sdkOptions);
   },
+  platform,
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });
 process.exit(exitCode);

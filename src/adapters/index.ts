@@ -29,7 +29,8 @@ export {
   openFilesPlan,
   readProcessStats,
   type OpenFilesPlan,
-} from './process/resources.js';
+} from './platform/resources.js';
+export { REMOVE_RECURSIVELY } from './platform/index.js';
 export { profileProcess } from './process/profiler.js';
 export { createPinoLogger, RequestLog, type ServerLogger } from './telemetry/logging.js';
 export {

@@ -24,3 +24,4 @@ export * from './plural.js';
 export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
+export { isSystemFile } from './system-files.js';

@@ -64,6 +64,6 @@ const LOCAL_ENDPOINTS = ['127.0.0.1:7600', '127.0.0.1:7601', '127.0.0.1:7602'];
  */
 export async function defaultEndpoints(): Promise<readonly string[]> {
   const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-folder.js');
-  const running = runningEndpoints(DEV_DATA);
+  const running = await runningEndpoints(DEV_DATA);
   return running.length > 0 ? running : LOCAL_ENDPOINTS;
 }

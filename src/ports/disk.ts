@@ -93,7 +93,12 @@ export interface Files {
   ): void;
   /** Reads a whole small file. The result is null if the file doesn't exist. */
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void;
-  /** Lists the names in a directory, sorted. The list is empty if the directory doesn't exist. */
+  /** Reads an id that changes whenever the machine restarts and loses unsynced writes. It is '' if there is none. */
+  readBootId(done: (bootId: string) => void): void;
+  /**
+   * Lists the names in a directory, sorted, without system files such as `.DS_Store`. The list is empty if the directory
+   * doesn't exist.
+   */
   list(folder: string, done: (error: Error | null, names: string[]) => void): void;
   /** Creates a directory and its parents, accessible only to this user. An existing directory is left unchanged. */
   makeFolder(folder: string, done: Done): void;

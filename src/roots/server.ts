@@ -271,7 +271,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
 
 async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapters> {
   const adapters = await import('../adapters/disk/backup/index.js');
-  const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(`${data}/upload.tmp`) : null;
+  const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(data) : null;
   return { ...adapters, openScratchFile, openColdStore: () => new adapters.ScratchColdStore(data) };
 }
 

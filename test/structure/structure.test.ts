@@ -9,6 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { checkFolders } from './checks/folders.js';
 import { checkImports } from './checks/imports.js';
+import { checkPlatform } from './checks/platform.js';
 import { checkPurity } from './checks/purity.js';
 import { checkShape } from './checks/shape.js';
 import { checkShipped } from './checks/shipped.js';
@@ -114,6 +115,21 @@ const RULES: Readonly<Record<string, Rule>> = {
     check: checkShipped,
     about: 'shipped code imports no tests or scripts',
     breaking: { 'test-imported': ['chaos/run.ts imports test/support/helper.js'] },
+  },
+  platform: {
+    check: checkPlatform,
+    about: 'only the platform adapter depends on the operating system',
+    breaking: {
+      'linux-assumed': [
+        'process.platform',
+        "platform } from 'node:os'",
+        '/proc',
+        '/sys',
+        'O_DSYNC',
+        'detached:',
+        "'HOME'",
+      ],
+    },
   },
   folders: {
     check: checkFolders,

@@ -22,6 +22,7 @@ import {
   type StoreRange,
   type StoreRecord,
 } from '../../ports/index.js';
+import { flushDriveCache, hasCrashed } from '../platform/index.js';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;
 
@@ -136,7 +137,11 @@ class LevelStore implements OrderedStore {
     if (this.failure) return onNextTurn(() => done(this.failure));
     this.writing = true;
     batch.native._write({ sync }).then(
-      () => onNextTurn(() => this.onWritten(batch, null, done)),
+      () =>
+        onNextTurn(() => {
+          if (sync) flushDriveCache(this.level.location, (error) => this.onWritten(batch, error, done));
+          else this.onWritten(batch, null, done);
+        }),
       (error: unknown) =>
         onNextTurn(() => this.onWritten(batch, describeLevelError(error, 'write failed'), done)),
     );
@@ -279,11 +284,12 @@ export class CrashLoopGuard {
 
 function crashesProcess(store: string): Promise<boolean> {
   const library = createRequire(import.meta.url).resolve('classic-level');
-  const child = spawn(process.execPath, ['-e', TRIAL, library, store], { stdio: 'ignore' });
+  const child = spawn(process.execPath, ['-e', TRIAL, library, store], {
+    stdio: 'ignore',
+    windowsHide: true,
+  });
   return new Promise((resolve, reject) => {
     child.once('error', reject);
-    child.once('exit', (_, signal) =>
-      resolve(signal === 'SIGABRT' || signal === 'SIGSEGV' || signal === 'SIGBUS'),
-    );
+    child.once('exit', (code, signal) => resolve(hasCrashed(code, signal)));
   });
 }

@@ -213,6 +213,10 @@ export class MemoryFiles implements Files {
     else file.read(0, new Uint8Array(file.length), done);
   }
 
+  readBootId(done: (bootId: string) => void): void {
+    setImmediate(done, '');
+  }
+
   list(folder: string, done: (error: Error | null, names: string[]) => void): void {
     setImmediate(done, null, [...(this.folders.get(posix.join(folder, '.')) ?? [])].sort());
   }

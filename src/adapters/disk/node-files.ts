@@ -6,14 +6,23 @@ import fs from 'node:fs';
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import path from 'node:path';
+import { isSystemFile } from '../../base/index.js';
 import type { Done, Files, OpenFile } from '../../ports/index.js';
+import {
+  HAS_FILE_OWNERS,
+  readBootId,
+  REMOVE_RECURSIVELY,
+  retryWhileInUse,
+  SYNCED_WRITES_FLAG,
+  syncFolder,
+} from '../platform/index.js';
 
 const FLAGS = {
   read: fs.constants.O_RDONLY,
   create: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
   private: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
   update: fs.constants.O_RDWR | fs.constants.O_CREAT,
-  synced: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_DSYNC,
+  synced: fs.constants.O_RDWR | fs.constants.O_CREAT | (SYNCED_WRITES_FLAG ?? 0),
 } as const;
 const NOTHING = new Uint8Array(0);
 
@@ -21,6 +30,7 @@ export const nodeFiles: Files = {
   open(path, mode, done) {
     fs.open(path, FLAGS[mode], mode === 'private' ? 0o600 : 0o644, (error, descriptor) => {
       if (error) done(error, null);
+      else if (mode === 'synced' && SYNCED_WRITES_FLAG === null) done(null, new SyncingFile(descriptor));
       else done(null, new NodeFile(descriptor));
     });
   },
@@ -32,11 +42,13 @@ export const nodeFiles: Files = {
     });
   },
 
+  readBootId,
+
   list(folder, done) {
     fs.readdir(folder, (error, names) => {
       if (error?.code === 'ENOENT') done(null, []);
       else if (error) done(error, []);
-      else done(null, names.sort());
+      else done(null, names.filter((name) => !isSystemFile(name)).sort());
     });
   },
 
@@ -45,11 +57,14 @@ export const nodeFiles: Files = {
   },
 
   rename(from, to, done) {
-    fs.rename(from, to, done);
+    retryWhileInUse((renamed) => fs.rename(from, to, renamed), done);
   },
 
   remove(path, done) {
-    fs.unlink(path, (error) => done(error?.code === 'ENOENT' ? null : error));
+    retryWhileInUse(
+      (removed) => fs.unlink(path, (error) => removed(error?.code === 'ENOENT' ? null : error)),
+      done,
+    );
   },
 
   removeFolder(folder, done) {
@@ -59,20 +74,13 @@ export const nodeFiles: Files = {
       const removeNext: Done = (error) => {
         const next = left.pop();
         if (error || next === undefined) done(error);
-        else fs.rm(next, { recursive: true, force: true }, removeNext);
+        else fs.rm(next, REMOVE_RECURSIVELY, removeNext);
       };
       removeNext(null);
     });
   },
 
-  syncFolder(folder, done) {
-    fs.open(folder, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY, (openError, descriptor) => {
-      if (openError) return done(openError);
-      fs.fsync(descriptor, (syncError) => {
-        fs.close(descriptor, (closeError) => done(syncError ?? closeError ?? null));
-      });
-    });
-  },
+  syncFolder,
 
   space(path, done) {
     fs.statfs(path, (error, facts) => {
@@ -126,6 +134,13 @@ class NodeFile implements OpenFile {
   }
 }
 
+/** A file in `synced` mode on a system that has no flag for it. */
+class SyncingFile extends NodeFile {
+  override write(offset: number, bytes: Uint8Array, done: Done): void {
+    super.write(offset, bytes, (error) => (error ? done(error) : this.sync(done)));
+  }
+}
+
 // Explains why this process can't access its data directory. It names the file, its owner, and the command that fixes
 // the problem. The usual causes are that the server once ran as root, or that another user created the volume.
 
@@ -137,6 +152,7 @@ export interface Caller {
 
 /** Describes a file in the directory that the process can't access, or returns null if it can access all of them. */
 export function describeDenied(folder: string, caller: Caller = thisProcess()): string | null {
+  if (!HAS_FILE_OWNERS) return null;
   const existing = nearestFolder(path.resolve(folder));
   const denied = findDenied(existing, caller, existing === path.resolve(folder));
   if (denied === null) return null;
@@ -165,6 +181,7 @@ function findDenied(file: string, caller: Caller, isDeep: boolean): string | nul
   if (!caller.mayUse(file, isFolder)) return file;
   if (!isFolder || !isDeep) return null;
   for (const name of readdirSync(file).sort()) {
+    if (isSystemFile(name)) continue; // `lost+found` belongs to root
     const found = findDenied(path.join(file, name), caller, true);
     if (found !== null) return found;
   }

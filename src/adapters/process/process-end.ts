@@ -1,7 +1,9 @@
 /** How a node's process exits: reasons and exit codes, signals, and detecting that its parent has exited. */
+import { constants } from 'node:os';
 import { EXIT_CODES, isError, QuorateError, type Fatal, type FatalReason } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { describeDenied } from '../disk/node-files.js';
+import { RELOAD_SIGNAL, STOP_SIGNALS } from '../platform/index.js';
 
 /** Error codes that mean this node can't use the data directory or be a member of the cluster. */
 const REFUSALS: ReadonlySet<string> = new Set([
@@ -136,30 +138,26 @@ export function onStopRequest(
       onRequest(why);
     }
   };
-  for (const [signal, number] of [
-    ['SIGINT', 2],
-    ['SIGTERM', 15],
-    ['SIGHUP', 1],
-  ] as const) {
+  for (const signal of STOP_SIGNALS) {
     process.on(signal, () => {
-      if (signal === 'SIGHUP' && reload !== null) {
+      if (signal === RELOAD_SIGNAL && reload !== null) {
         reload();
         return;
       }
       // A service manager may signal all of a server's processes, after which the supervisor signals them again.
-      if (isStopping && watchParent !== 'channel') process.exit(128 + number);
+      if (isStopping && watchParent !== 'channel') process.exit(128 + constants.signals[signal]);
       request(signal);
     });
   }
   if (watchParent === 'channel') {
-    if (process.connected) process.once('disconnect', () => request('its supervisor exited'));
-    else process.nextTick(request, 'its supervisor exited');
+    if (process.connected) process.once('disconnect', () => request('its supervisor exited or disconnected'));
+    else process.nextTick(request, 'its supervisor exited or disconnected');
   }
   if (watchParent !== true) return;
   // The parent process holds the other end of standard input and never writes to it, so the input ends when the parent
   // exits.
-  process.stdin.on('end', () => request('its parent process exited'));
-  process.stdin.on('close', () => request('its parent process exited'));
-  process.stdin.on('error', () => request('its parent process exited'));
+  process.stdin.on('end', () => request('its parent process exited or closed the pipe'));
+  process.stdin.on('close', () => request('its parent process exited or closed the pipe'));
+  process.stdin.on('error', () => request('its parent process exited or closed the pipe'));
   process.stdin.resume();
 }

@@ -10,6 +10,7 @@ import { createServer, type Socket } from 'node:net';
 import { EXIT_CODES } from '../../base/index.js';
 import type { CancelTimer, Clock, Logger, Timers } from '../../ports/index.js';
 import { clientAddresses } from '../../settings/index.js';
+import { requestStop, SHARING_OUTPUT } from '../platform/index.js';
 import { parseAddress } from '../tcp/address.js';
 import { listenOn } from '../tcp/listen.js';
 import {
@@ -224,11 +225,10 @@ export class ForkedProcess implements SupervisedProcess {
     environment: NodeJS.ProcessEnv,
     events: ProcessEvents,
   ) {
-    // The arguments are only for `ps`. The process runs in its own session, so it doesn't get Ctrl-C and is signaled
-    // only once, by the supervisor.
+    // The arguments are only for `ps`.
     this.child = fork(process.argv[1] ?? '', ['server', '--data', order.settings.data], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-      detached: true,
+      ...SHARING_OUTPUT,
       env: { ...environment, [SUPERVISED_VARIABLE]: '1' },
     });
     this.child.on('message', (state: ProcessState) => {
@@ -271,7 +271,8 @@ export class ForkedProcess implements SupervisedProcess {
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.child.kill(signal);
+    if (signal === 'SIGTERM') requestStop(this.child);
+    else this.child.kill(signal);
   }
 }
 

@@ -74,7 +74,7 @@ export interface ClientSocketsOptions {
 
 /**
  * Limits the total number of connections across all client listeners. Each needs a file descriptor, and some
- * descriptors are reserved for the log and for peers (process/resources.ts).
+ * descriptors are reserved for the log and for peers (platform/resources.ts).
  *
  * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of them, so
  * that a flood of Redis clients leaves some for administrators, who use gRPC. A rejected socket is closed before

@@ -2,6 +2,7 @@
  * The command line's external dependencies: where it prints, how it reaches nodes and how it starts a node.
  * `quorate.ts` passes the real implementations, and tests pass their own.
  */
+import type { ChildProcess, SpawnOptions } from 'node:child_process';
 import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { BackupAdapters } from '../../operations/backup.js';
@@ -64,6 +65,18 @@ export interface CliDeps {
   runChaos(request: ChaosRequest): Promise<ChaosOutcome>;
   /** Command and leading arguments that run this program again. */
   readonly self: readonly [string, ...string[]];
+  readonly platform: Platform;
+}
+
+/** What `quorate dev` needs from the operating system. adapters/platform/processes.ts describes each member. */
+export interface Platform {
+  readonly STOP_SIGNALS: readonly NodeJS.Signals[];
+  readonly DETACHED: SpawnOptions;
+  requestStop(server: ChildProcess): void;
+  listProcesses(
+    word: string,
+  ): { pid: number; parentPid: number; words: readonly string[]; workingFolder: string }[];
+  quoteArgument(word: string): string;
 }
 
 /** The options of `quorate chaos`, exactly as typed. The harness validates them. */

@@ -214,6 +214,7 @@ function guardFiles(files: Files, life: Lifetime): Files {
         files.open(path, mode, (error, file) => opened(error, file && guardFile(file, life))),
       ),
     readAll: (path, done) => life.work(done, (then) => files.readAll(path, then)),
+    readBootId: (done) => life.work(done, (then) => files.readBootId(then)),
     list: (folder, done) => life.work(done, (then) => files.list(folder, then)),
     makeFolder: (folder, done) => life.work(done, (then) => files.makeFolder(folder, then)),
     rename: (from, to, done) => life.work(done, (then) => files.rename(from, to, then)),

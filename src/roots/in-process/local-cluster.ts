@@ -6,7 +6,12 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 
-import { createGrpcControlClient, systemClock, systemTimers } from '../../adapters/index.js';
+import {
+  createGrpcControlClient,
+  REMOVE_RECURSIVELY,
+  systemClock,
+  systemTimers,
+} from '../../adapters/index.js';
 import { encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { connectWith, parseDuration, type CacheClient, type Key } from '../../client/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
@@ -234,7 +239,7 @@ export class LocalCluster implements TestCluster {
     await Promise.allSettled(this.clients.map((client) => client.close()));
     await Promise.all(this.members.map((member) => member.kill()));
     await Promise.all(this.reserved.map((reserved) => reserved.release()));
-    if (this.folder !== null) await rm(this.folder, { recursive: true, force: true });
+    if (this.folder !== null) await rm(this.folder, REMOVE_RECURSIVELY);
     this.checkNoFailure();
   }
 

@@ -29,7 +29,6 @@ import { checkFormat, writeFormat } from '../format-file.js';
 import { Generations } from './generations.js';
 import { Journal, readJournal, type JournalFound } from './journal.js';
 import { NodeLogStore } from './log-store.js';
-import { readBootId } from './power-loss.js';
 import { LogRecovery, type Recovery } from './recovery.js';
 import { RunTable } from './run-table.js';
 import { StateStore, type StateFound } from './state-store.js';
@@ -159,7 +158,7 @@ class Opening {
         done(null);
       });
     if (sync && !recovery.hasUnsynced) finish('');
-    else readBootId(files, finish);
+    else files.readBootId(finish);
   }
 
   private startLog(done: Done): void {

@@ -2,25 +2,17 @@
  * Detects a power loss that happened while client writes weren't being fsynced (`log.sync` off). The most recently
  * acknowledged writes may then be missing (docs/decisions/0034-without-fsync.md). Detection uses the operating system's
  * boot id, which changes on every reboot. If only the process was killed, its writes are still in the page cache.
+ * On a system without a boot id, a loss is detected from the leader's messages (group/lost-entries.ts).
  *
  * Stored as a node value:
  *
  *   u8 1 | string16 boot id during which writes weren't fsynced, or '' if all writes are durable
  */
-import { ByteReader, ByteWriter, decodeUtf8 } from '../../base/index.js';
-import type { Files } from '../../ports/index.js';
+import { ByteReader, ByteWriter } from '../../base/index.js';
 
 export const VALUE_UNSYNCED = 'unsynced';
 const VERSION = 1;
-const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id';
 const REASON = /^power was lost while log\.sync was off \(found in boot ([^)]+)\)/;
-
-/**
- * Returns '' if the system has no boot id. A loss is then detected from the leader's messages (group/lost-entries.ts).
- */
-export function readBootId(files: Files, done: (bootId: string) => void): void {
-  files.readAll(BOOT_ID_FILE, (_, bytes) => done(bytes === null ? '' : decodeUtf8(bytes).trim()));
-}
 
 export function encodeUnsynced(bootId: string): Uint8Array {
   const w = new ByteWriter(64);

@@ -285,7 +285,7 @@ describe('data', () => {
       });
       expect(large.equals(await valueOf(`copy${i}:large`))).toBe(true);
     }
-    expect(readdirSync(nodes[1]?.folder ?? '')).not.toContain('upload.tmp');
+    expect(readdirSync(nodes[1]?.folder ?? '').filter((name) => name.startsWith('upload'))).toEqual([]);
     expect((await api.call('abortRestore')).body).toEqual({ aborted: null });
   });
 

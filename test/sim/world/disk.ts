@@ -6,7 +6,7 @@
  * end a life, call `loop.kill(owner)` and then `crash()` (power loss) or `processCrash()` (kill -9). Each operation in
  * flight is then randomly applied or dropped, and never completes.
  */
-import { assert, encodeUtf8, type Prng } from '../../../src/base/index.js';
+import { assert, type Prng } from '../../../src/base/index.js';
 import type {
   Done,
   Files,
@@ -58,7 +58,6 @@ export const SIM_LOG_SIZES: LogSizes = {
 };
 
 const GIB = 1024 ** 3;
-const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id';
 
 export class SimDisk {
   /** Multiplies every latency. An fsync uses `slowSyncFactor` instead if that is larger. */
@@ -408,9 +407,14 @@ class SimFiles implements Files {
 
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void {
     this.disk.submit(this.owner, `read ${path}`, 'readMs', null, () => {
-      if (path === BOOT_ID_FILE) return done(null, encodeUtf8(`${this.disk.name} boot ${this.disk.boots}\n`));
       done(null, this.disk.fileBytes(path));
     });
+  }
+
+  readBootId(done: (bootId: string) => void): void {
+    this.disk.submit(this.owner, 'read the boot id', 'readMs', null, () =>
+      done(`${this.disk.name} boot ${this.disk.boots}`),
+    );
   }
 
   list(folder: string, done: (error: Error | null, names: string[]) => void): void {

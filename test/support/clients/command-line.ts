@@ -1,6 +1,7 @@
 /** Runs a CLI command with a test's control client, and returns its output. */
 import { randomBytes } from 'node:crypto';
 
+import * as platform from '../../../src/adapters/platform/index.js';
 import { runCommandLine, type Tty, type CliDeps } from '../../../src/cli/index.js';
 import type { ControlClient } from '../../../src/ports/index.js';
 import { loadSettings } from '../../../src/settings/index.js';
@@ -41,6 +42,7 @@ export async function runCommand(
     readVersion: () => Promise.resolve('1'),
     control,
     contextsFile: null,
+    platform,
     useTls: () => Promise.reject(new Error('not supported by this fake')),
     useLogin: () => Promise.reject(new Error('not supported by this fake')),
     defaultEndpoints: () => Promise.resolve(['127.0.0.1:7600']),

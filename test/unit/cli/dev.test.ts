@@ -10,10 +10,12 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer, type AddressInfo } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
+import * as platform from '../../../src/adapters/platform/index.js';
 import { restartCommand } from '../../../src/cli/commands/dev/children.js';
 import {
   findRunning,
@@ -94,8 +96,11 @@ describe('the restart line', () => {
   it('needs nothing but the data directory', () => {
     const node = planNodes({ ...OPTIONS, data: 'my data' }, 1)[0];
     if (!node) throw new Error('no node');
-    const line = restartCommand([process.execPath, path.resolve('dist/bin/quorate.js')], node);
-    expect(line).toBe(`node ${path.join('dist', 'bin', 'quorate.js')} server --data 'my data/n1'`);
+    const line = restartCommand(
+      { self: [process.execPath, path.resolve('dist/bin/quorate.js')], platform },
+      node,
+    );
+    expect(line).toMatch(/^node dist\/bin\/quorate\.js server --data (['"])my data\/n1\1$/);
   });
 });
 
@@ -165,13 +170,26 @@ describe('the directory', () => {
     expect(readdirSync(folder)).toEqual(['keep']);
   });
 
-  it('lists the running nodes whole, and forgets them', () => {
+  it('is in use only while a listed process exists and its port is open', async () => {
+    const server = createServer((socket) => socket.destroy());
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    const grpc = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const node = { id: 1, pid: process.pid, grpc, resp: 'r', moved: 'm', http: 'h', data: 'n1' };
+    writeRunning(folder, [{ ...node, pid: 2 ** 30 }]);
+    expect(await findRunning(folder)).toBe(0);
+    writeRunning(folder, [node]);
+    expect(await findRunning(folder)).toBe(process.pid);
+    await new Promise((resolve) => server.close(resolve));
+    expect(await findRunning(folder)).toBe(0);
+  });
+
+  it('lists the running nodes whole, and forgets them', async () => {
     prepareFolder(folder, SHAPE, []);
     const addresses = { grpc: 'g', resp: 'r', moved: 'm', http: 'h' };
     const node = { id: 1, pid: process.pid, ...addresses, data: path.join(folder, 'n1') };
     writeRunning(folder, [node]);
     expect(JSON.parse(readFileSync(path.join(folder, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });
-    expect(findRunning(folder)).toBe(0); // that pid is alive, but isn't a server for that directory
+    expect(await findRunning(folder)).toBe(0);
     forgetRunning(folder);
     expect(existsSync(path.join(folder, 'dev.json'))).toBe(false);
   });

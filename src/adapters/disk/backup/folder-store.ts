@@ -5,6 +5,10 @@
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
 import path from 'node:path';
+import { promisify } from 'node:util';
+import * as platform from '../../platform/index.js';
+
+const syncFolder = promisify(platform.syncFolder);
 
 const READ_BYTES = 256 * 1024;
 /**
@@ -26,7 +30,7 @@ export class FolderStore {
     for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
       // An entry may be a plain file, or may be deleted concurrently. A backup directory that can't be read is an
       // error.
-      const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES'])];
+      const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES', 'EPERM'])];
       for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
         const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);
         if (stats?.isFile() === true) sizes.set(`${folder}/${file}`, stats.size);
@@ -80,22 +84,13 @@ export class FolderStore {
 
 /**
  * Durably creates a directory and its parents. Node's recursive `mkdir` loops forever on a file system that returns
- * `ENOENT`, as /proc does.
+ * `ENOENT`, as procfs does.
  */
 async function makeFolder(folder: string): Promise<void> {
   if ((await unless(['ENOENT'], stat(folder), null)) !== null) return;
   await makeFolder(path.dirname(folder));
   await unless(['EEXIST'], mkdir(folder, { mode: 0o700 }), undefined);
   await syncFolder(path.dirname(folder));
-}
-
-async function syncFolder(folder: string): Promise<void> {
-  const handle = await open(folder, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }
 
 /** Returns the result, or `fallback` if it fails with one of these codes. */

@@ -2,28 +2,16 @@
  * A temporary file that exists only while it is open. It is unlinked, so the OS frees it even after a crash. It is
  * never synced.
  */
+import { randomUUID } from 'node:crypto';
 import { open, rm, type FileHandle } from 'node:fs/promises';
-
-let lastOpened = Promise.resolve();
 
 export class ScratchFile {
   private constructor(private readonly handle: FileHandle) {}
 
-  /**
-   * The file has this path only briefly. Calls run one at a time, because otherwise two of them could open the same
-   * file.
-   */
-  static open(path: string): Promise<ScratchFile> {
-    const opened = lastOpened.then(() => ScratchFile.create(path));
-    lastOpened = opened.then(
-      () => undefined,
-      () => undefined,
-    );
-    return opened;
-  }
-
-  private static async create(path: string): Promise<ScratchFile> {
-    const handle = await open(path, 'w+', 0o600);
+  /** Each file gets its own name, because on Windows a deleted file may keep its name until it is closed. */
+  static async open(folder: string): Promise<ScratchFile> {
+    const path = `${folder}/upload-${randomUUID()}.tmp`;
+    const handle = await open(path, 'wx+', 0o600);
     try {
       await rm(path);
     } catch (error) {

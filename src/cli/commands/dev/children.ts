@@ -6,14 +6,18 @@
  * way no child is left behind, no matter how this process exits.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../../base/index.js';
+import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import type { PlannedNode } from './plan.js';
 
 /** Longer than a node takes to shut down with the default `shutdown.timeoutMs`. */
 const STOP_MS_MAX = 40_000;
+
+/** How to run this program again. */
+type Launcher = Pick<CliDeps, 'self' | 'platform'>;
 
 export interface Ending {
   readonly code: number | null;
@@ -31,7 +35,7 @@ export class NodeProcess {
 
   constructor(
     readonly node: PlannedNode,
-    self: readonly [string, ...string[]],
+    private readonly launcher: Launcher,
     others: readonly PlannedNode[],
     /** Additional flags for `quorate server`. */
     flags: readonly string[],
@@ -39,10 +43,10 @@ export class NodeProcess {
   ) {
     this.words = [...serverWords(node, others), ...flags];
     const log = openSync(node.logFile, 'a');
-    const [command, ...leading] = self;
+    const [command, ...leading] = launcher.self;
     this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
+      ...launcher.platform.DETACHED,
       stdio: ['pipe', log, log],
-      detached: true,
       // The nodes share the machine's memory.
       env: { ...environmentWithoutTls(), QUORATE_NODES_HERE: String(others.length + 1) },
     });
@@ -64,7 +68,7 @@ export class NodeProcess {
   /** Shuts the node down gracefully, and kills it if that takes too long. */
   async stop(): Promise<void> {
     if (this.ending) return;
-    this.process.kill('SIGTERM');
+    this.launcher.platform.requestStop(this.process);
     const timer = setTimeout(() => this.kill(), STOP_MS_MAX);
     await this.ended;
     clearTimeout(timer);
@@ -114,22 +118,18 @@ function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[
 }
 
 /** The command that restarts a node. The node's settings are stored in its data directory. */
-export function restartCommand(self: readonly string[], node: PlannedNode): string {
-  return commandLine(self, ['server', '--data', node.folder]);
+export function restartCommand(launcher: Launcher, node: PlannedNode): string {
+  return commandLine(launcher, ['server', '--data', node.folder]);
 }
 
 /** The command line that runs this program with `words`, as a user would type it in the current directory. */
-export function commandLine(self: readonly string[], words: readonly string[]): string {
-  return [...self.map(shorten), ...words].map(quote).join(' ');
+export function commandLine({ self, platform }: Launcher, words: readonly string[]): string {
+  return [...self.map(shorten), ...words].map((word) => platform.quoteArgument(word)).join(' ');
 }
 
 function shorten(word: string): string {
   if (word === process.execPath) return 'node';
   return path.isAbsolute(word) ? path.relative(process.cwd(), word) : word;
-}
-
-function quote(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
 /** The TLS variables are meant for clients. If the nodes inherited them, they would use a client's certificate. */
@@ -143,31 +143,32 @@ const POLL_MS = 50;
 
 /**
  * The pids of this user's servers with one of these data directories, without their child processes. This finds nodes
- * that the user restarted by hand, which are not children of `quorate dev`.
+ * that the user restarted by hand, which are not children of `quorate dev`. It finds none on systems other than Linux.
  */
-export function findServers(folders: readonly string[]): number[] {
+export function findServers(platform: Platform, folders: readonly string[]): number[] {
   if (folders.length === 0) return [];
   const wanted = new Set(folders.map(realPath));
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  const servers = pids.map(Number).flatMap((pid) => {
-    const server = readServer(pid);
-    return server !== null && wanted.has(server.folder) ? [{ pid, ...server }] : [];
+  const servers = platform.listProcesses('server').filter(({ words, workingFolder }) => {
+    const folder = dataFolderIn(words);
+    return folder !== undefined && wanted.has(realPath(path.resolve(workingFolder, folder)));
   });
-  return servers.filter(({ parent }) => !servers.some(({ pid }) => pid === parent)).map(({ pid }) => pid);
+  return servers
+    .filter(({ parentPid }) => !servers.some(({ pid }) => pid === parentPid))
+    .map(({ pid }) => pid);
 }
 
 /** Shuts down the servers with these data directories gracefully, and kills those that take too long. */
-export async function stopServers(folders: readonly string[]): Promise<void> {
+export async function stopServers(platform: Platform, folders: readonly string[]): Promise<void> {
   const endMs = performance.now() + STOP_MS_MAX;
-  signalServers(folders, 'SIGTERM');
-  while (findServers(folders).length > 0) {
-    if (performance.now() > endMs) return signalServers(folders, 'SIGKILL');
+  signalServers(platform, folders, 'SIGTERM');
+  while (findServers(platform, folders).length > 0) {
+    if (performance.now() > endMs) return signalServers(platform, folders, 'SIGKILL');
     await sleep(POLL_MS);
   }
 }
 
-export function signalServers(folders: readonly string[], signal: NodeJS.Signals): void {
-  for (const pid of findServers(folders)) {
+export function signalServers(platform: Platform, folders: readonly string[], signal: NodeJS.Signals): void {
+  for (const pid of findServers(platform, folders)) {
     try {
       process.kill(pid, signal);
     } catch {
@@ -176,17 +177,11 @@ export function signalServers(folders: readonly string[], signal: NodeJS.Signals
   }
 }
 
-function readServer(pid: number): { readonly folder: string; readonly parent: number } | null {
-  try {
-    const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replace('\0--data=', '\0--data\0').split('\0');
-    const at = words.indexOf('--data');
-    if (at < 0 || !words.slice(0, at).includes('server')) return null;
-    const folder = realPath(path.resolve(readlinkSync(`/proc/${pid}/cwd`), words[at + 1] ?? ''));
-    const parent = /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
-    return { folder, parent: Number(parent) };
-  } catch {
-    return null; // it has exited, or belongs to another user
-  }
+function dataFolderIn(words: readonly string[]): string | undefined {
+  const flags = words
+    .slice(words.indexOf('server'))
+    .flatMap((word) => (word.startsWith('--data=') ? ['--data', word.slice('--data='.length)] : word));
+  return flags.includes('--data') ? flags[flags.indexOf('--data') + 1] : undefined;
 }
 
 function realPath(folder: string): string {

@@ -13,9 +13,11 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { connect } from 'node:net';
 import path from 'node:path';
 
-import type { ClusterShape } from './plan.js';
+import { isSystemFile } from '../../../base/index.js';
+import { DEV_HOST, type ClusterShape } from './plan.js';
 
 /** Where `quorate dev` keeps its data by default. */
 export const DEV_DATA = './data/dev';
@@ -26,6 +28,7 @@ const OWN_FILE_NAMES =
 const FORMAT = 1;
 /** A larger log is rotated at the next start, replacing the previously rotated log. */
 const LOG_BYTES_MAX = 16 * 1024 * 1024;
+const CONNECT_MS_MAX = 2_000;
 
 export interface RunningNode {
   readonly id: number;
@@ -46,7 +49,7 @@ export type FolderState =
 export function inspectFolder(data: string): FolderState {
   if (!existsSync(data)) return { kind: 'empty' };
   if (!statSync(data).isDirectory()) return { kind: 'foreign', problem: `${data} is not a directory` };
-  const names = readdirSync(data);
+  const names = readdirSync(data).filter((name) => !isSystemFile(name));
   if (names.length === 0) return { kind: 'empty' };
   const foreign = names.find((name) => !OWN_FILE_NAMES.test(name));
   if (foreign !== undefined || !names.includes(SHAPE_FILE)) {
@@ -90,13 +93,15 @@ function readShape(file: string): FolderState {
 }
 
 /** Returns the pid of a running node of this directory's cluster, or 0 if there is none. */
-export function findRunning(data: string): number {
-  return readRunning(data).find((node) => isServer(node.pid, node.data))?.pid ?? 0;
+export async function findRunning(data: string): Promise<number> {
+  // After a crash or a reboot, the pid alone may belong to an unrelated process.
+  for (const { pid, grpc } of readRunning(data)) if (isAlive(pid) && (await isListening(grpc))) return pid;
+  return 0;
 }
 
 /** The gRPC addresses of this directory's cluster. Empty if none of its nodes is running. */
-export function runningEndpoints(data: string): string[] {
-  return findRunning(data) === 0 ? [] : readRunning(data).map(({ grpc }) => grpc);
+export async function runningEndpoints(data: string): Promise<string[]> {
+  return (await findRunning(data)) === 0 ? [] : readRunning(data).map(({ grpc }) => grpc);
 }
 
 function readRunning(data: string): RunningNode[] {
@@ -110,15 +115,25 @@ function readRunning(data: string): RunningNode[] {
   }
 }
 
-/** Whether the process is a node with that data directory, rather than an unrelated process that reused the pid. */
-function isServer(pid: number, folder: string): boolean {
+export function isAlive(pid: number): boolean {
   try {
-    process.kill(pid, 0);
-    const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-    return words.includes('server') && words.some((word) => path.resolve(word) === path.resolve(folder));
-  } catch {
-    return false; // exited, or owned by another user; the data directory's lock still protects it
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM'; // it belongs to another user
   }
+}
+
+function isListening(address: string): Promise<boolean> {
+  return new Promise<boolean>((resolve) => {
+    const socket = connect({ host: DEV_HOST, port: Number(address.split(':')[1]), timeout: CONNECT_MS_MAX });
+    const finish = (isOpen: boolean): void => {
+      socket.destroy();
+      resolve(isOpen);
+    };
+    socket.once('connect', () => finish(true));
+    socket.once('timeout', () => finish(true)); // a paused node, whose backlog is full
+    socket.once('error', () => finish(false));
+  }).catch(() => false); // not a valid port
 }
 
 /** Removes only the local cluster's files. Call this only if `inspectFolder` returned `ours`. */

@@ -31,6 +31,7 @@ import {
   forgetRunning,
   hasNodeData,
   inspectFolder,
+  isAlive,
   nodeFolders,
   prepareFolder,
   wipeFolder,
@@ -78,7 +79,7 @@ async function prepare(options: DevOptions): Promise<Prepared> {
   if (folder.kind === 'foreign') {
     return { problem: folder.problem, next: OTHER_FOLDER, exitCode: EXIT_CODES.refused };
   }
-  const runningPid = findRunning(options.data);
+  const runningPid = await findRunning(options.data);
   if (runningPid !== 0) {
     const problem = `${options.data} is in use by process ${runningPid}`;
     return {
@@ -130,13 +131,13 @@ class LocalCluster {
     const over = new Promise<void>((resolve) => {
       this.finish = resolve;
     });
-    const unwatch = watchForEnd({
+    const unwatch = watchForEnd(this.deps.platform.STOP_SIGNALS, {
       onEnd: (why) => {
         this.printNote(`${why}: shutting down the nodes gracefully (press Ctrl-C again to kill them)`);
         this.finish();
       },
       onEndNow: () => {
-        signalServers(this.vacatedFolders(), 'SIGKILL');
+        signalServers(this.deps.platform, this.vacatedFolders(), 'SIGKILL');
         this.children.forEach((child) => child.kill());
       },
     });
@@ -150,7 +151,7 @@ class LocalCluster {
       (node) =>
         new NodeProcess(
           node,
-          this.deps.self,
+          this.deps,
           this.nodes.filter((other) => other !== node),
           [...this.storageFlags(node), ...this.processFlags(node)],
           (child) => this.onChildEnd(child),
@@ -274,11 +275,13 @@ class LocalCluster {
     this.deps.printError(
       `quorate: node ${number} (pid ${child.pid}) exited: ${child.describeEnding()}. The other nodes keep running. Restart it with:`,
     );
-    const { self } = this.deps;
     this.deps.printError(
-      `  ${this.isInMemory ? commandLine(self, child.words) : restartCommand(self, child.node)}`,
+      `  ${this.isInMemory ? commandLine(this.deps, child.words) : restartCommand(this.deps, child.node)}`,
     );
-    if (this.children.every((other) => other.ending) && findServers(this.vacatedFolders()).length === 0) {
+    if (
+      this.children.every((other) => other.ending) &&
+      findServers(this.deps.platform, this.vacatedFolders()).length === 0
+    ) {
       this.deps.printError('quorate: all nodes have exited');
       this.deps.printError(
         '  next: run the command again to restart them; adding --fresh would delete their data',
@@ -300,7 +303,10 @@ class LocalCluster {
   /** Stops all nodes at the same time, so that they don't try to transfer leadership to each other. */
   private async stopAll(): Promise<void> {
     const restarted = this.vacatedFolders();
-    await Promise.all([stopServers(restarted), ...this.children.map((child) => child.stop())]);
+    await Promise.all([
+      stopServers(this.deps.platform, restarted),
+      ...this.children.map((child) => child.stop()),
+    ]);
     forgetRunning(this.options.data);
     this.printNote('all nodes have stopped');
   }
@@ -352,7 +358,7 @@ class LocalCluster {
       `  redis-cli -p ${first.ports.resp} set greeting hello`,
       `  redis-cli -p ${last.ports.resp} get greeting`,
       `  redis-cli -c -p ${first.ports.moved} get greeting`,
-      `  ${commandLine(this.deps.self, ['status', '--endpoint', first.addresses.grpc])}`,
+      `  ${commandLine(this.deps, ['status', '--endpoint', first.addresses.grpc])}`,
       `  curl http://${first.addresses.http}/metrics`,
       '',
       `Ctrl-C stops all nodes. Their data ${this.isInMemory ? 'will be lost' : `is kept in ${this.options.data}`}.`,
@@ -390,7 +396,7 @@ export interface EndWatcher {
 }
 
 /** Returns a function that stops watching. */
-function watchForEnd(watcher: EndWatcher): () => void {
+function watchForEnd(signals: readonly NodeJS.Signals[], watcher: EndWatcher): () => void {
   let askedAtMs: number | null = null;
   const ask = (why: string): void => {
     const nowMs = performance.now();
@@ -401,11 +407,9 @@ function watchForEnd(watcher: EndWatcher): () => void {
       watcher.onEndNow();
     }
   };
-  const onInterrupt = (): void => ask('interrupted');
-  const onTerminate = (): void => ask('received a termination signal');
-  process.on('SIGINT', onInterrupt);
-  process.on('SIGTERM', onTerminate);
-  process.on('SIGHUP', onTerminate);
+  const onSignal = (signal: NodeJS.Signals): void =>
+    ask(signal === 'SIGINT' ? 'interrupted' : 'received a termination signal');
+  for (const signal of signals) process.on(signal, onSignal);
   const unwatchParent =
     process.env['npm_lifecycle_event'] === undefined
       ? () => undefined
@@ -413,9 +417,7 @@ function watchForEnd(watcher: EndWatcher): () => void {
           if (askedAtMs === null) ask('npm has exited');
         });
   return () => {
-    process.off('SIGINT', onInterrupt);
-    process.off('SIGTERM', onTerminate);
-    process.off('SIGHUP', onTerminate);
+    for (const signal of signals) process.off(signal, onSignal);
     unwatchParent();
   };
 }
@@ -423,7 +425,8 @@ function watchForEnd(watcher: EndWatcher): () => void {
 function watchParent(onGone: () => void): () => void {
   const parentPid = process.ppid;
   const timer = setInterval(() => {
-    if (process.ppid === parentPid) return;
+    // On Windows, `ppid` doesn't change when the parent exits.
+    if (process.ppid === parentPid && isAlive(parentPid)) return;
     clearInterval(timer);
     onGone();
   }, PARENT_POLL_MS);

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { buildSync } from 'esbuild';
 import { expect, test } from 'vitest';
-import { inOrderOfStart } from '../../../../src/adapters/process/priority.js';
+import { inOrderOfStart } from '../../../../src/adapters/platform/priority.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 test('thread ids wrap around after the highest one', () => {
@@ -12,7 +12,7 @@ test('thread ids wrap around after the highest one', () => {
 /** Creates garbage for a while, and prints the priorities of the other threads that collected it. */
 const PROGRAM = `
 import { readFileSync, readdirSync } from 'node:fs';
-import { lowerHelperPriority } from './src/adapters/process/priority.ts';
+import { lowerHelperPriority } from './src/adapters/platform/priority.ts';
 const ranMs = (thread) => Number(readFileSync('/proc/self/task/' + thread + '/schedstat', 'utf8').split(' ')[0]) / 1e6;
 const niceOf = (thread) => Number(readFileSync('/proc/self/task/' + thread + '/stat', 'utf8').split(') ').at(-1).split(' ')[16]);
 lowerHelperPriority();

@@ -1,7 +1,7 @@
 /** A starting node lowers its priority for a limited time. */
 import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { lowerPriorityWhileStarting } from '../../../../src/adapters/process/priority.js';
+import { lowerPriorityWhileStarting } from '../../../../src/adapters/platform/priority.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 class FakeAutogroup {
@@ -71,7 +71,7 @@ test('a priority that a user sets meanwhile stays, too', () => {
 
 /** Lowers its own priority, raises it again, and prints it before, between and after. */
 const PROGRAM = `
-import { autogroup } from './src/adapters/process/priority.ts';
+import { autogroup } from './src/adapters/platform/priority.ts';
 const told = [autogroup.nice()];
 for (const nice of told[0] === null ? [] : [10, 0]) {
   while (autogroup.nice() !== nice) try { autogroup.setNice(nice) } catch {} // it takes one change in 100 ms

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 
-import { machineCores, machineMemoryBytes } from '../../../../src/adapters/process/resources.js';
+import { machineCores, machineMemoryBytes } from '../../../../src/adapters/platform/resources.js';
 import { REMOVED_EXIT_CODE, type ProcessState } from '../../../../src/adapters/supervisor/channel.js';
 import { Supervisor, type ProcessEvents } from '../../../../src/adapters/supervisor/supervisor.js';
 import { EXIT_CODES, must } from '../../../../src/base/index.js';

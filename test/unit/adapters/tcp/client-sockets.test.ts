@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
 
 import { ClientSockets } from '../../../../src/adapters/tcp/admission.js';
-import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/process/resources.js';
+import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/platform/resources.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
 
 class FakeSocket extends EventEmitter {

@@ -1,0 +1,25 @@
+/**
+ * Everything that differs between Linux, macOS and Windows (docs/decisions/0121-platforms.md). This is a separate
+ * `adapters` entry point, because the program needs it before the rest of its code is loaded.
+ */
+export {
+  flushDriveCache,
+  HAS_FILE_OWNERS,
+  readBootId,
+  REMOVE_RECURSIVELY,
+  retryWhileInUse,
+  SYNCED_WRITES_FLAG,
+  syncFolder,
+  userConfigFolder,
+} from './files.js';
+export { lowerHelperPriority, lowerPriorityWhileStarting } from './priority.js';
+export {
+  DETACHED,
+  hasCrashed,
+  listProcesses,
+  quoteArgument,
+  RELOAD_SIGNAL,
+  requestStop,
+  SHARING_OUTPUT,
+  STOP_SIGNALS,
+} from './processes.js';

@@ -1,0 +1,8 @@
+/** Recognizes the files that file managers and file systems add to directories. */
+
+/** The same on every operating system, because directories are copied and shared between them. */
+const SYSTEM_FILE = /^(\.DS_Store|\._.*|Thumbs\.db|desktop\.ini|lost\+found)$/i;
+
+export function isSystemFile(name: string): boolean {
+  return SYSTEM_FILE.test(name);
+}
