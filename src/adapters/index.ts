@@ -62,3 +62,4 @@ export { ForkedProcess, listenShared, Supervisor } from './supervisor/supervisor
 export { generateMachineId, ProcessFolders } from './supervisor/process-folders.js';
 export { createOtlpExporter } from './telemetry/otlp-exporter.js';
 export { createTracer } from './telemetry/tracer.js';
+export { withFreePorts } from './tcp/free-ports.js';

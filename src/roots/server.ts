@@ -36,6 +36,7 @@ import {
   type ProcessOrder,
   systemClock,
   systemTimers,
+  withFreePorts,
 } from '../adapters/index.js';
 import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
@@ -106,7 +107,7 @@ async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number
     }
     own = { ...loaded, warnings: [...loaded.warnings, ...warnings] };
     if (processes.numbers.length > 1) return runSupervisor(own, processes, parent);
-    own = { ...own, settings: { ...loaded.settings, processes: 1 } };
+    own = { ...own, settings: await withFreePorts({ ...loaded.settings, processes: 1 }) };
   }
   return new Promise((resolve) => runNode(own, certificates, parent, resolve));
 }
