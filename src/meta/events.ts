@@ -26,6 +26,7 @@ import { isRetired, placementsOf } from './ownership.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
+import { REPLACED_NODES_ENTRY } from './replaced-nodes.js';
 import { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
 
 export const EVENTS_MAX = 2000;
@@ -269,7 +270,7 @@ function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): v
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
     // The process that follows another cluster constantly stores its progress in a setting.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
-    if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE) continue;
+    if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE || name === REPLACED_NODES_ENTRY) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup finished');
     else if (name === RESTORE) addRestoreEvents(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} changed from ${was} to ${is}`);

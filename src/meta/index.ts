@@ -85,3 +85,4 @@ export {
   type NewHandOver,
 } from './hand-overs.js';
 export { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
+export { REPLACED_NODES_ENTRY, replacementsOf } from './replaced-nodes.js';

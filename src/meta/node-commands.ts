@@ -33,6 +33,7 @@ import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { isAsReported, joinRefusal, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
 import { abort, groupOn } from './plan-commands.js';
 import { isMoveOver, isPlanOver } from './plans.js';
+import { withReplacements } from './replaced-nodes.js';
 
 /**
  * The first node's instance id is part of the shards' hash seed (node/replicas/replica-loader.ts), so this node is
@@ -89,10 +90,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
       state: admission === 'manual' ? 'joining' : 'up',
     };
     const nodes = [...state.nodes, node];
-    return {
-      state: withProfile({ ...state, nodes, nextNodeId: id + 1 }, { ...profile, node: id }),
-      nodeId: id,
-    };
+    const joined = withProfile({ ...state, nodes, nextNodeId: id + 1 }, { ...profile, node: id });
+    return { state: withReplacements(joined, id, true), nodeId: id };
   }
   if (known.state === 'removed') return refusedAsRemoved(state, known.id);
   const before = state.profiles.find(({ node }) => node === known.id);
@@ -105,7 +104,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     );
   if (knowsStart(state, { instanceId, addresses, versions, profile })) return { state, nodeId: known.id };
   const nodes = state.nodes.map((node) => (node === known ? { ...known, addresses, versions } : node));
-  return { state: withProfile({ ...state, nodes }, { ...profile, node: known.id }), nodeId: known.id };
+  const restarted = withProfile({ ...state, nodes }, { ...profile, node: known.id });
+  return { state: withReplacements(restarted, known.id, false), nodeId: known.id };
 }
 
 function refusedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {

@@ -55,7 +55,8 @@ import {
   refusalToBootstrap,
   type Identity,
   decodeNumber,
-  decodeRefusal,
+  resetIdentity,
+  storedRefusalOf,
   encodeMembership,
   encodeNumber,
   encodeRefusal,
@@ -167,6 +168,8 @@ class QuorateNode implements Node {
         }
         if (isDiskFull(error)) return this.folder.giveUpBallast(() => done(error));
         if (error !== null || store === null) return done(error ?? new Error('the log store failed to open'));
+        if (this.rejoins && storedRefusalOf(store)?.code === 'NODE_REMOVED')
+          return this.startOver(store, done);
         this.checkpoints = openCheckpoints({
           folder: settings.data,
           files: ports.files,
@@ -180,6 +183,29 @@ class QuorateNode implements Node {
         this.folder.start();
         this.loadIdentity(store, done);
       },
+    );
+  }
+
+  /** Whether this server joins as a new node if its node was removed (docs/decisions/0122-orchestrators.md). */
+  private get rejoins(): boolean {
+    const { rejoinIfRemoved, single, join } = this.settings;
+    return rejoinIfRemoved && !single && join.length > 0 && this.options.isLeaving !== true;
+  }
+
+  /** Resets a removed node's log, and opens it again, so that the rest of the start sees only the new identity. */
+  private startOver(store: LogStore, done: (error: Error | null) => void): void {
+    this.ports.logger.warn("this data directory's node was removed; deleting its data to join as a new node");
+    resetIdentity(store, toHex(this.ports.entropy.bytes(8)));
+    this.opening = true;
+    store.flush((flushError) =>
+      store.close((closeError) => {
+        this.opening = false;
+        this.store = null;
+        const error = flushError ?? closeError;
+        if (this.stopped) this.stopParts();
+        else if (error !== null) done(error);
+        else this.start(done);
+      }),
     );
   }
 
@@ -248,8 +274,8 @@ class QuorateNode implements Node {
 
   /** Loads the node's identity and the cluster's users. No client may connect before this is done. */
   private loadIdentity(store: LogStore, done: (error: Error | null) => void): void {
-    const refusal = store.recovered.values.get(VALUE_REFUSAL);
-    if (refusal !== undefined) return done(decodeRefusal(refusal));
+    const refusal = storedRefusalOf(store);
+    if (refusal !== null) return done(refusal);
     let identity: Identity;
     try {
       identity = identityOf(store);
@@ -467,7 +493,7 @@ class QuorateNode implements Node {
     this.ports.logger.warn('this is a new node at the address of an existing node', {
       nodeId,
       former: former.id,
-      next: `unless node ${former.id} will come back at another address, run: quorate node remove ${former.id}`,
+      next: `the cluster replaces node ${former.id} automatically, unless repair.afterMs is off; check with quorate doctor`,
     });
   }
 
@@ -549,6 +575,10 @@ class QuorateNode implements Node {
       return;
     }
     store.putNodeValue(VALUE_REFUSAL, encodeRefusal(refusal));
+    if (this.rejoins && refusal.code === 'NODE_REMOVED')
+      ports.logger.warn(
+        'this node was removed; rejoinIfRemoved is on, so it joins as a new node at its next start',
+      );
     if (clusterNode === null) this.flush(store, end);
     else {
       clusterNode.host.whenDurable(end);

@@ -20,9 +20,10 @@ import {
 } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { hasEnded, MetaMachine, type MetaNode, type MetaState } from '../meta/index.js';
+import { hasEnded, MetaMachine, replacementsOf, type MetaNode, type MetaState } from '../meta/index.js';
 import type { Clock, ControlClient } from '../ports/index.js';
 import { isVoter } from '../raft/index.js';
+import { clusterSettingsOf } from '../settings/index.js';
 import type { NodePorts } from './api.js';
 import type { ClusterView, MemberLiveness } from './cluster/cluster-view.js';
 import { askStatuses } from './cluster/node-calls.js';
@@ -121,9 +122,8 @@ export class Readiness {
       return led.length === 0 ? [] : [sentence(nameGroups(led).join(', '))];
     };
     const rebuilding = catchUp.predecessors().flatMap(({ node, groups }) => {
-      const next = isInMemory(view.state.clusterId)
-        ? ''
-        : ` (start the rebuild with quorate node remove ${node})`;
+      const isAutomatic = clusterSettingsOf(view.state).repairAfterMs !== Infinity;
+      const next = isAutomatic ? '' : ` (start the rebuild with quorate node remove ${node})`;
       return naming(groups, (names) => `node ${node}'s replicas of ${names} haven't been rebuilt yet${next}`);
     });
     return [...rebuilding, ...naming(catchUp.behind(), (names) => `replicas of ${names} are catching up`)];
@@ -218,11 +218,11 @@ export class CatchUp {
   /**
    * An in-memory node has no record of its previous run, and its address may have changed, so any absent node counts.
    */
-  private mayHaveReplaced({ id, addresses }: MetaNode): boolean {
+  private mayHaveReplaced({ id }: MetaNode): boolean {
     const { nodeId, view, liveness } = this.deps;
     const { state } = view;
     if (isInMemory(state.clusterId)) return hasEnded(state, id) || !liveness.isAlive(id);
-    return id < nodeId && addresses.peer === state.nodes.find((node) => node.id === nodeId)?.addresses.peer;
+    return replacementsOf(state, id).some((node) => node.id === nodeId);
   }
 
   private isCaughtUp(replica: Replica | null): boolean {

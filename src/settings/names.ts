@@ -92,6 +92,11 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'FILE',
     'file with a token from `quorate join-token`, needed to join or create a cluster beyond 127.0.0.1 without TLS; or set QUORATE_JOIN_TOKEN to the token',
   ),
+  rejoinIfRemoved: isCommon(
+    'boolean',
+    'true|false',
+    "with --join: if the data directory's node was removed from the cluster, delete its data and join as a new node",
+  ),
   single: isCommon('boolean', 'true|false', 'create a single-node cluster, without running `quorate init`'),
   shards: isCommon('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
   replicas: isCommon('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),

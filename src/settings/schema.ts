@@ -120,6 +120,7 @@ export const nodeSettingsSchema = z.strictObject({
   join: z.array(addressSchema).max(64).default([]),
   /** A file that contains a join token. The token itself isn't a setting, because settings are logged and stored. */
   joinTokenFile: z.string().default(''),
+  rejoinIfRemoved: z.boolean().default(false),
   /** The node creates its own cluster. */
   single: z.boolean().default(false),
   /**

@@ -5,8 +5,10 @@ import {
   encodeForget,
   groupOn,
   hasEnded,
+  isPlanOver,
   refusalToForget,
   refusalToLeave,
+  replacementsOf,
   type MetaNode,
   type MetaState,
   type Plan,
@@ -22,7 +24,7 @@ export class DeadNodes {
   /** Nodes that this coordinator can't reach, and since when. */
   private readonly absent = new Map<NodeId, MonoMs>();
   private present: NodeId[] = [];
-  /** The absent nodes that can never come back, so there is no point in waiting for them. */
+  /** The absent nodes that can never come back or were replaced, so there is no point in waiting for them. */
   private ended: NodeId[] = [];
 
   constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'hears' | 'settings'>) {}
@@ -40,7 +42,10 @@ export class DeadNodes {
         this.present.push(id);
       } else if (!this.absent.has(id)) this.absent.set(id, nowMs);
     }
-    this.ended = [...this.absent.keys()].filter((node) => hasEnded(state, node));
+    const isServing = (node: MetaNode): boolean => node.state === 'up' && this.present.includes(node.id);
+    this.ended = [...this.absent.keys()].filter(
+      (node) => hasEnded(state, node) || replacementsOf(state, node).some(isServing),
+    );
   }
 
   isGivenUp(node: NodeId, nowMs: MonoMs): boolean {
@@ -90,8 +95,8 @@ export function flappingNodes(
 }
 
 /**
- * How long until an absent node is forgotten if a newer node has the same address, which means that the older node is
- * permanently gone.
+ * How long until an absent node is forgotten if a newer member has moved to its address. A node whose address was taken
+ * by a node with an empty data directory is forgotten immediately.
  */
 const REPLACED_MS = 300_000;
 /**
@@ -121,7 +126,7 @@ export class NodeForgetter {
     this.notBeforeMs = nowMs + RETRY_MS;
     const node = state.nodes.find((known) => this.isDue(state, known, nowMs));
     const profile = state.profiles.find((known) => known.node === node?.id);
-    if (node === undefined || profile === undefined) return this.removeEnded(state);
+    if (node === undefined || profile === undefined) return this.removeEnded(state, nowMs);
     this.isAsking = true;
     this.ports.propose(encodeForget(profile), (refusal) => {
       this.isAsking = false;
@@ -134,21 +139,34 @@ export class NodeForgetter {
     });
   }
 
-  /** The first node can't be forgotten. If it was an in-memory node and has exited, it is removed instead. */
-  private removeEnded(state: MetaState): void {
-    const [first] = state.nodes;
-    if (first?.state !== 'up' || !hasEnded(state, first.id)) return;
-    if (groupOn(state, first.id) !== null || refusalToLeave(state, first.id) !== null) return;
+  /** The first node and drained nodes can't be forgotten. If they are gone and hold no data, they are removed instead. */
+  private removeEnded(state: MetaState, nowMs: MonoMs): void {
+    const gone = state.nodes.find(
+      ({ id, state: nodeState }, index) =>
+        (index === 0 || nodeState === 'draining') &&
+        this.isGone(state, id, nowMs) &&
+        groupOn(state, id) === null &&
+        refusalToLeave(state, id) === null &&
+        !state.plans.some((plan) => plan.node === id && !isPlanOver(plan)),
+    );
+    if (gone === undefined) return;
     this.isAsking = true;
-    const note = `in-memory node ${first.id} has exited`;
-    this.ports.propose(encodeBeginPlan({ id: 0, kind: 'remove', node: first.id, note, moves: [] }), () => {
+    const note = `node ${gone.id} was replaced by a new node at its address`;
+    this.ports.propose(encodeBeginPlan({ id: 0, kind: 'remove', node: gone.id, note, moves: [] }), () => {
       this.isAsking = false;
     });
   }
 
+  /** Whether the node is absent, and a node with an empty data directory has taken its address. */
+  private isGone(state: MetaState, id: NodeId, nowMs: MonoMs): boolean {
+    if (this.deadNodes.absentForMs(id, nowMs) === 0) return false;
+    return hasEnded(state, id) || replacementsOf(state, id).length > 0;
+  }
+
   private isDue(state: MetaState, node: MetaNode, nowMs: MonoMs): boolean {
+    if (this.isGone(state, node.id, nowMs)) return refusalToForget(state, node.id) === null;
     const absentMs = this.deadNodes.absentForMs(node.id, nowMs);
-    if (absentMs < (absentMs > 0 && hasEnded(state, node.id) ? 0 : REPLACED_MS)) return false;
+    if (absentMs < REPLACED_MS) return false;
     const isReplaced = state.nodes.some(
       (other) => other.id > node.id && other.addresses.peer === node.addresses.peer,
     );

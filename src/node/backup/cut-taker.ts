@@ -19,6 +19,7 @@ import type { Host } from '../../host/index.js';
 import {
   HOLD_PREFIX,
   LEADERS_BY_LOAD_ENTRY,
+  REPLACED_NODES_ENTRY,
   openHandOver,
   placementsOf,
   shardWithId,
@@ -41,7 +42,13 @@ import type { WritePauses } from './write-pauses.js';
 
 /** Timeout for one step, excluding the pause. */
 const STEP_MS = 2000;
-const NOT_SETTINGS = [LEADERS_BY_LOAD_ENTRY, LAST_BACKUP_ENTRY, ARCHIVE_ENTRY, RESTORE_ENTRY];
+const NOT_SETTINGS = [
+  LEADERS_BY_LOAD_ENTRY,
+  REPLACED_NODES_ENTRY,
+  LAST_BACKUP_ENTRY,
+  ARCHIVE_ENTRY,
+  RESTORE_ENTRY,
+];
 
 type Step = ControlMethods['cutStep'];
 type Leaders = ReadonlyMap<NodeId, GroupId[]>;

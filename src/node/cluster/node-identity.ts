@@ -94,6 +94,21 @@ export function decodeRefusal(bytes: Uint8Array): QuorateError {
   return new QuorateError(r.string16() as ErrorReason, r.string16());
 }
 
+/** Returns the stored rejection, or null if there is none or `resetIdentity` has cleared it. */
+export function storedRefusalOf({ recovered }: Pick<LogStore, 'recovered'>): QuorateError | null {
+  const bytes = recovered.values.get(VALUE_REFUSAL);
+  return bytes === undefined || bytes.length === 0 ? null : decodeRefusal(bytes);
+}
+
+/** Gives a removed node's data directory to a new node without replicas. The changes go into one batch. */
+export function resetIdentity(store: LogStore, instanceId: string): void {
+  for (const { group } of store.recovered.groups) store.removeGroup(group);
+  store.forgetLostReplicas();
+  store.putNodeValue(VALUE_INSTANCE, encodeText(instanceId));
+  store.putNodeValue(VALUE_MEMBER, NO_MEMBERSHIP);
+  store.putNodeValue(VALUE_REFUSAL, new Uint8Array(0));
+}
+
 export function encodeHints(hints: LeaderHints): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(VERSION);

@@ -309,10 +309,14 @@ export function addressTaken(
   const needing = shardsThatNeed(member, cluster);
   if (needing !== null)
     return problem('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
+  const automatic =
+    otherCluster === cluster.clusterId
+      ? ', unless the cluster is already replacing it (quorate plan list)'
+      : '';
   return problem(
     'address_taken',
     what,
-    `${again}. Otherwise, ${replacementFirst(member, cluster)}remove it`,
+    `${again}. Otherwise, ${replacementFirst(member, cluster)}remove it${automatic}`,
     removal(member),
   );
 }

@@ -29,8 +29,10 @@ test('finding node_down: the node is restarted, or is replaced and removed', asy
   await world.untilGone();
 });
 
-test('finding address_taken: a wiped node that starts with the same flags replaces the old one as a new node', async () => {
+test('finding address_taken: without automatic repair, an operator removes the node that a wiped node replaces', async () => {
   const world = await DoctorWorld.settled(2, 2);
+  world.set('repair.afterMs', 'off');
+  world.accepted.add('repair_off');
   const [, , third] = world.three;
   wipe(world, third);
   world.cluster.start(third);

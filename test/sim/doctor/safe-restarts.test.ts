@@ -56,6 +56,7 @@ test('a restarted node is not ready until it has the writes that it missed', () 
 test('a node that comes back with an empty disk is not ready until the replicas are rebuilt', async () => {
   const world = withOneDown(3);
   const [first, , gone] = world.three;
+  world.set('repair.afterMs', 'off');
   world.cluster.leaveOut(gone);
   const added = world.cluster.add(gone);
   world.run(20_000);

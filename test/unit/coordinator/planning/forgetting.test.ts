@@ -28,13 +28,21 @@ function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): nu
   return state.nodes.map(({ id }) => id);
 }
 
-test('E144 nodes replaced at their address are forgotten after minutes, others after a day, and nodes with replicas never', () => {
+test('E144 nodes replaced at their address are forgotten immediately, others after a day, and nodes with replicas never', () => {
   const state = withJoined(8, 8, 8, 9);
   const minutes = (count: number): Record<number, number> =>
     Object.fromEntries([2, 3, 4, 5, 6, 7].map((node) => [node, count * MINUTE_MS]));
   expect(leftOf(state, {})).toEqual([1, 2, 3, 4, 5, 6, 7]);
-  expect(leftOf(state, minutes(4))).toEqual([1, 2, 3, 4, 5, 6, 7]);
+  expect(leftOf(state, minutes(0.01))).toEqual([1, 2, 3, 6, 7]);
   expect(leftOf(state, minutes(5))).toEqual([1, 2, 3, 6, 7]);
   expect(leftOf(state, { ...minutes(5), 5: 0 })).toEqual([1, 2, 3, 5, 6, 7]);
   expect(leftOf(state, minutes(24 * 60))).toEqual([1, 2, 3]);
+});
+
+test('E247 a node whose address was taken by another member is forgotten only after minutes', () => {
+  const { profile, ...moved } = { ...makeInstance(8), instanceId: 'joined-1' };
+  const restart = encodeRegister({ ...moved, profile: { ...profile, bootNumber: 9 } });
+  const { state } = applyMetaCommand(withJoined(8, 9), restart);
+  expect(leftOf(state, { 4: 4 * MINUTE_MS })).toEqual([1, 2, 3, 4, 5]);
+  expect(leftOf(state, { 4: 5 * MINUTE_MS })).toEqual([1, 2, 3, 5]);
 });

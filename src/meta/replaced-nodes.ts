@@ -1,0 +1,52 @@
+/**
+ * Records the nodes whose address was taken by a node with an empty data directory
+ * (docs/decisions/0122-orchestrators.md). Their ids are stored as an entry among the settings:
+ *
+ *   nodes:replaced = ID,ID,…
+ *
+ * The addresses alone aren't enough, because two members that restart may swap addresses without losing any data.
+ */
+import { isInMemory, type NodeId } from '../base/index.js';
+import { SETTINGS_MAX } from './settings-and-shares.js';
+import type { MetaNode, MetaState } from './state.js';
+
+export const REPLACED_NODES_ENTRY = 'nodes:replaced';
+
+/** This many ids fit in a setting's value. A node that isn't marked is repaired like any other failed node. */
+const REPLACED_MAX = 64;
+
+/** The members that have taken this node's place. Empty unless the node was replaced. */
+export function replacementsOf(state: MetaState, id: NodeId): MetaNode[] {
+  return replacedIds(state).includes(id) ? othersAtAddressOf(state, id) : [];
+}
+
+/**
+ * Updates the entry after a node's start was registered. A replaced node that returns with its data replaces its own
+ * replacement. An in-memory cluster needs no entry, because its nodes never return.
+ */
+export function withReplacements(state: MetaState, started: NodeId, isNew: boolean): MetaState {
+  const before = replacedIds(state);
+  if (isInMemory(state.clusterId) || (!isNew && !before.includes(started))) return state;
+  const displaced = othersAtAddressOf(state, started);
+  const value = state.nodes
+    .filter((node) => node.id !== started && node.state !== 'removed')
+    .filter((node) => before.includes(node.id) || displaced.includes(node))
+    .map(({ id }) => id)
+    .slice(0, REPLACED_MAX)
+    .join();
+  if (value === before.join()) return state;
+  const others = state.settings.filter(({ name }) => name !== REPLACED_NODES_ENTRY);
+  if (value === '' || others.length >= SETTINGS_MAX) return { ...state, settings: others };
+  const settings = [...others, { name: REPLACED_NODES_ENTRY, value }];
+  return { ...state, settings: settings.sort((a, b) => (a.name < b.name ? -1 : 1)) };
+}
+
+function replacedIds({ settings }: MetaState): NodeId[] {
+  const entry = settings.find(({ name }) => name === REPLACED_NODES_ENTRY);
+  return entry === undefined ? [] : entry.value.split(',').map(Number);
+}
+
+function othersAtAddressOf({ nodes }: MetaState, id: NodeId): MetaNode[] {
+  const peer = nodes.find((node) => node.id === id)?.addresses.peer;
+  return nodes.filter((node) => node.id !== id && node.state !== 'removed' && node.addresses.peer === peer);
+}

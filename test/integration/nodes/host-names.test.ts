@@ -1,0 +1,93 @@
+/** Servers whose host names resolve late and then change their IP address, as pods do, with TLS and a password. */
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { nodePorts, Sandbox, until, type Running } from '../../../chaos/processes/process-cluster.js';
+import { must } from '../../../src/base/index.js';
+
+const NAMES = ['n0.test', 'n1.test', 'n2.test'];
+const sandbox = new Sandbox();
+afterAll(() => sandbox.close());
+
+it('E249 init, --join and peers follow host names that resolve late or to a new IP address', async ({
+  skip,
+}) => {
+  skip(process.platform !== 'linux', 'only Linux has loopback addresses other than 127.0.0.1');
+  const ports = await nodePorts(NAMES.length);
+  const endpoints = ports.map(({ grpc }, i) => `${NAMES[i]}:${grpc}`);
+  const hostsFile = sandbox.path('hosts.json');
+  const publish = (...addresses: string[]): void => {
+    writeFileSync(
+      `${hostsFile}.new`,
+      JSON.stringify(Object.fromEntries(addresses.map((ip, i) => [NAMES[i], ip]))),
+    );
+    renameSync(`${hostsFile}.new`, hostsFile);
+  };
+  const preload = JSON.stringify(path.resolve('test/support/processes/hosts-file.cjs'));
+  const wrap = ['env', `TEST_HOSTS_FILE=${hostsFile}`, `NODE_OPTIONS=--require ${preload}`];
+  const start = (words: string): Running => sandbox.start(`${words} --tls-ca ca.crt`.split(' '), { wrap });
+  const cli = (words: string): Running =>
+    start(`${words} --endpoint ${endpoints.join()} --user admin --password-file password`);
+  const server = (i: number, ip: string): Running => {
+    const listeners = (['grpc', 'peer', 'resp', 'http'] as const).map(
+      (name) => `--${name} ${ip}:${ports[i]?.[name]}`,
+    );
+    return start(
+      `server --data n${i} ${listeners.join(' ')} --advertise-host ${NAMES[i]} --join ${endpoints.join()} ` +
+        '--tls-cert n0.test.crt --tls-key n0.test.key --auth-admin-password-file password',
+    );
+  };
+  const untilLiveNodes = (ids: string): Promise<void> =>
+    until(async () => {
+      const { out } = await cli('node list --json').ended;
+      const { nodes = [] } = JSON.parse(out) as {
+        nodes?: { id: number; alive: boolean; replicas: number }[];
+      };
+      return nodes.map(({ id, alive, replicas }) => (alive && replicas === 2 ? id : '?')).join() === ids;
+    }, `the nodes are ${ids}`);
+  writeFileSync(sandbox.path('password'), 'a password for this test');
+  await sandbox.run('cert', 'ca', '--dir', '.');
+  await sandbox.run('cert', 'node', ...NAMES, '--dir', '.');
+
+  publish();
+  const servers = NAMES.map((_, i) => server(i, `127.0.0.${i + 2}`));
+  const init = cli('init --nodes 3 --if-needed --wait 2m');
+  await until(
+    () => [init, ...servers].every(({ out, err }) => `${out}${err}`.includes('host name not found')),
+    'every process has failed to resolve a name',
+  );
+  publish('127.0.0.2', '127.0.0.3', '127.0.0.4');
+  expect(await init.ended).toMatchObject({ code: 0, out: expect.stringContaining('3 nodes') as string });
+  expect(await cli('set greeting hello').ended).toMatchObject({ code: 0 });
+  expect((await cli('init --nodes 3 --if-needed').ended).out).toContain('already exists');
+
+  // Two servers swap their IP addresses, so the quorum depends on resolving the names again.
+  await Promise.all(servers.slice(1).map((running) => running.kill()));
+  const swapped = [server(1, '127.0.0.4'), server(2, '127.0.0.3')];
+  publish('127.0.0.2', '127.0.0.4', '127.0.0.3');
+  await untilLiveNodes('1,2,3');
+
+  await must(swapped[1], 'server').kill();
+  rmSync(sandbox.path('n2'), { recursive: true });
+  server(2, '127.0.0.5');
+  publish('127.0.0.2', '127.0.0.4', '127.0.0.5');
+  await untilLiveNodes('1,2,4');
+  expect((await cli('get greeting').ended).out).toContain('hello');
+}, 240_000);
+
+it('a server with port 0 advertises the ports that it listens on, and other servers can join it', async () => {
+  const server = (name: string, ...words: string[]): Running =>
+    sandbox.start(['server', '--data', name, '--grpc', '127.0.0.1:0', '--log-format', 'json', ...words]);
+  const first = server('any1', '--single');
+  const listening = (): string | undefined =>
+    /"grpc":"(127\.0\.0\.1:[1-9]\d*)"/.exec(first.out + first.err)?.[1];
+  await until(() => listening() !== undefined, 'the server logs its address');
+  const endpoint = must(listening(), 'address');
+  server('any2', '--join', endpoint);
+  let out = '';
+  await until(async () => {
+    ({ out } = await sandbox.run('node', 'list', '--json', '--endpoint', endpoint));
+    return out.match(/"alive": true/g)?.length === 2;
+  }, 'both nodes are up');
+  expect(out).not.toContain(':0"');
+});
