@@ -10,7 +10,9 @@ COPY scripts/dependencies scripts/dependencies
 COPY src src
 COPY console console
 COPY chaos chaos
-RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev
+RUN node scripts/build.mjs && npm run sbom
+# Keep only what isn't bundled. Without peerDependenciesMeta, the optional S3 package is required, so it stays.
+RUN npm pkg delete devDependencies peerDependenciesMeta && npm prune
 
 FROM node:20-bookworm-slim
 ENV NODE_ENV=production QUORATE_DATA=/data
@@ -20,6 +22,7 @@ COPY --from=build /quorate/node_modules node_modules
 COPY --from=build /quorate/dist/bin dist/bin
 COPY --from=build /quorate/dist/chaos dist/chaos
 COPY --from=build /quorate/dist/console dist/console
+COPY --from=build /quorate/dist/reflection dist/reflection
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
 RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate

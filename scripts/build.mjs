@@ -1,8 +1,8 @@
 /**
  * Builds dist/ from src/. `dist/src` has one file per module, for the SDK and for debugging. `dist/bin` is the program,
  * bundled into a few files because Node.js takes about a millisecond to load each file. `dist/entries` has the modules
- * that users import as `quorate/NAME`. `dist/console` is the web console, and `dist/chaos` is the `quorate chaos`
- * harness. packages/build.mjs adds the files that only the npm packages need.
+ * that users import as `quorate/NAME`. `dist/console` is the web console, `dist/chaos` is the `quorate chaos` harness,
+ * and `dist/reflection` has the libraries for gRPC reflection. packages/build.mjs adds the files that only the npm packages need.
  *
  * To keep the build fast, types aren't checked here; `npm run typecheck` and `npm test` check them. With `--if-needed`,
  * the build runs only if a source file is newer than the last build.
@@ -15,6 +15,7 @@ import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   copyFileSync,
+  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -36,7 +37,8 @@ const inputs = [
   'src',
   'console',
   'chaos',
-  'scripts/packages/entries.mjs',
+  'scripts/build.mjs',
+  'scripts/packages',
   'package.json',
   'tsconfig.json',
   'tsconfig.build.json',
@@ -180,7 +182,7 @@ function buildConsole(folder) {
 
 /** Bundles the chaos harness and the module that it preloads into its nodes. Neither is part of the main program. */
 function buildChaos(folder) {
-  buildSync({
+  const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: { harness: 'chaos/command.ts', preload: 'chaos/preload/main.ts' },
     outdir: folder,
@@ -188,10 +190,41 @@ function buildChaos(folder) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
-    packages: 'external', // these are all dependencies of the package
+    external: EXTERNAL_PACKAGES,
+    banner: { js: REQUIRE },
+    legalComments: 'none',
+    metafile: true,
     logLevel: 'warning',
   });
   copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
+}
+
+/** Bundles the libraries that src/adapters/grpc/reflection.ts loads on first use, and copies their .proto files. */
+function buildReflection(folder) {
+  const libraries = ['@grpc/reflection', '@grpc/proto-loader', 'protobufjs/ext/descriptor'];
+  const { metafile } = buildSync({
+    absWorkingDir: root,
+    stdin: {
+      contents: libraries.map((name) => `exports['${name}'] = require('${name}');`).join('\n'),
+      resolveDir: root,
+    },
+    outfile: path.join(folder, 'libraries.cjs'),
+    bundle: true,
+    platform: 'node',
+    format: 'cjs',
+    target: 'node20',
+    // @grpc/reflection reads its definitions from `../../proto`.
+    define: { __dirname: 'libraryFolder' },
+    banner: { js: `'use strict';\nconst libraryFolder = __dirname + '/src/implementations';` },
+    legalComments: 'none',
+    metafile: true,
+    logLevel: 'warning',
+  });
+  const definitions = ['node_modules/@grpc/reflection/build/proto', 'node_modules/grpc-health-check/proto'];
+  for (const from of definitions)
+    cpSync(path.join(root, from), path.join(folder, 'proto'), { recursive: true });
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf([...Object.keys(metafile.inputs), ...definitions]));
 }
 
 async function build() {
@@ -206,12 +239,13 @@ async function build() {
     writeEntries(path.join(staging, 'entries'));
     buildConsole(path.join(staging, 'console'));
     buildChaos(path.join(staging, 'chaos'));
+    buildReflection(path.join(staging, 'reflection'));
     rmSync(stamp, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was generated from the previous build
     for (const folder of [
       modules,
       programFolder,
-      ...['entries', 'console', 'chaos'].map((name) => path.join(root, 'dist', name)),
+      ...['entries', 'console', 'chaos', 'reflection'].map((name) => path.join(root, 'dist', name)),
     ]) {
       rmSync(folder, { recursive: true, force: true });
       renameSync(path.join(staging, path.basename(folder)), folder);

@@ -1,25 +1,37 @@
 /**
  * Evaluates the output of `npm audit --json`. The exit code isn't enough, because it is the same for a vulnerability
- * and for a registry that doesn't support audits, like many mirrors.
+ * and for a registry that doesn't support audits, like many mirrors. The audit includes development dependencies,
+ * because the bundled packages are among them, so findings in packages that aren't shipped are ignored here.
  */
+import type { LockedPackage } from './locked-packages.js';
+
 export interface AuditVerdict {
   readonly outcome: 'ok' | 'FAILED' | 'SKIPPED';
   readonly text: string;
 }
 
+interface Vulnerability {
+  readonly severity: string;
+  /** The folders of the affected copies of the package. */
+  readonly nodes: readonly string[];
+}
+
 interface AuditOutput {
-  readonly vulnerabilities?: Readonly<Record<string, { readonly severity: string }>>;
+  readonly vulnerabilities?: Readonly<Record<string, Vulnerability>>;
   /** Why the request to the registry failed. */
   readonly message?: string;
 }
 
-export function checkAudit(output: string): AuditVerdict {
+export function checkAudit(output: string, packages: readonly LockedPackage[]): AuditVerdict {
   const { vulnerabilities, message } = parse(output);
   if (vulnerabilities !== undefined) {
-    const found = Object.entries(vulnerabilities).map(([name, { severity }]) => `${name} (${severity})`);
+    const unshipped = new Set(packages.filter(({ isShipped }) => !isShipped).map(({ folder }) => folder));
+    const found = Object.entries(vulnerabilities)
+      .filter(([, { nodes }]) => nodes.some((folder) => !unshipped.has(folder)))
+      .map(([name, { severity }]) => `${name} (${severity})`);
     return found.length === 0
       ? { outcome: 'ok', text: 'no shipped package has a known vulnerability' }
-      : { outcome: 'FAILED', text: `${found.join(', ')}; \`npm audit --omit dev\` shows what to update` };
+      : { outcome: 'FAILED', text: `${found.join(', ')}; \`npm audit\` shows what to update` };
   }
   return message === undefined
     ? { outcome: 'FAILED', text: `npm audit returned no report: ${output.trim() || 'it printed nothing'}` }

@@ -6,7 +6,7 @@ import { packagesOf, type LockedPackage, type LockFile } from './locked-packages
 
 export function billOfMaterials(lock: LockFile) {
   const shipped = packagesOf(lock)
-    .filter(({ dev }) => dev !== true)
+    .filter(({ isShipped }) => isShipped)
     .map(componentOf);
   // One version of a package may be installed in several folders.
   const distinct = new Map(shipped.map((component) => [component.purl, component]));
@@ -20,7 +20,12 @@ export function billOfMaterials(lock: LockFile) {
   };
 }
 
-function componentOf({ name, version, license, integrity = '' }: LockedPackage) {
+function componentOf({
+  name,
+  version,
+  license,
+  integrity = '',
+}: Omit<LockedPackage, 'folder' | 'isShipped'>) {
   const digest = /sha512-(\S+)/.exec(integrity)?.[1];
   return {
     type: 'library',

@@ -21,9 +21,9 @@ for (const problem of problems) console.log(`FAILED licenses: ${problem}`);
 if (problems.length === 0)
   console.log(`ok licenses: all ${packages.length} packages have an allowed license`);
 
-const args = ['audit', '--omit', 'dev', '--json', '--fetch-timeout', '20000'];
+const args = ['audit', '--include', 'dev', '--json', '--fetch-timeout', '20000'];
 const { stdout, error } = spawnSync('npm', args, { encoding: 'utf8' });
-const { outcome, text } = checkAudit(error?.message ?? stdout);
+const { outcome, text } = checkAudit(error?.message ?? stdout, packages);
 console.log(`${outcome} audit: ${text}`);
 
 if (problems.length > 0 || outcome === 'FAILED' || (outcome === 'SKIPPED' && requireAudit))

@@ -4,6 +4,7 @@
  *
  *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries bundled
  *   dist/cjs               all entries of the package `quorate` as CommonJS, for Jest and other loaders that can't require ES modules
+ *   dist/entries           the same entries as ES modules, which now re-export dist/cjs, because the package has no dist/src
  *
  * Each directory includes the types that its entries need. The libraries listed in packages/client/package.json are not bundled.
  */
@@ -11,6 +12,7 @@ import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { build } from 'esbuild';
+import { rolldown } from 'rolldown';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
 import { EXTERNAL_PACKAGES, licensesOf, root } from './bundling.mjs';
@@ -75,7 +77,7 @@ const withoutProtoLoader = {
 };
 
 /** Bundles the entry points, and returns their source files. */
-async function bundle(entries, folder, format, { plugins = [], ...options }) {
+async function bundle(entries, folder, format, { plugins, external }) {
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: Object.entries(entries).map(([name, file]) => ({
@@ -92,7 +94,7 @@ async function bundle(entries, folder, format, { plugins = [], ...options }) {
     legalComments: 'none', // full licenses are in a separate file
     metafile: true,
     logLevel: 'warning',
-    ...options,
+    external,
   });
   return Object.keys(metafile.inputs);
 }
@@ -149,22 +151,37 @@ async function buildClient() {
   cpSync(path.join(root, 'LICENSE'), path.join(clientFolder, 'LICENSE'));
 }
 
-async function buildCommonJs() {
+/** Uses rolldown, because esbuild can't share code between CommonJS entries, and two of them contain the whole server. */
+async function buildServer() {
   const folder = emptyFolder(path.join(root, 'dist', 'cjs'));
   const entries = { ...CLIENT_ENTRIES, ...SERVER_ENTRIES };
-  const sources = await bundle(entries, folder, 'cjs', {
+  const bundler = await rolldown({
+    cwd: root,
+    input: Object.fromEntries(
+      Object.entries(entries).map(([name, file]) => [name, path.join(modules, `${file}.js`)]),
+    ),
+    platform: 'node',
     external: [...EXTERNAL_PACKAGES, ...clientExternals],
-    define: { 'import.meta.url': 'importMetaUrl' },
-    banner: {
-      js: `'use strict';\nconst importMetaUrl = require('node:url').pathToFileURL(__filename).href;`,
-    },
+    logLevel: 'warn',
   });
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources));
+  const { output } = await bundler.write({
+    dir: folder,
+    format: 'cjs',
+    strict: true,
+    comments: false,
+    chunkFileNames: 'parts/[hash].cjs', // `quorate/*` exports only `.js` files
+  });
+  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(output.flatMap(({ moduleIds }) => moduleIds)));
   writeFileSync(path.join(folder, 'package.json'), '{ "type": "commonjs" }\n');
   writeTypes(entries, folder, ['.d.ts']);
+  for (const { name, exports } of output.filter(({ isEntry }) => isEntry)) {
+    const entry = path.join(root, 'dist', 'entries', name);
+    writeFileSync(`${entry}.js`, `export { ${exports.join(', ')} } from '../cjs/${name}.js';\n`);
+    writeFileSync(`${entry}.d.ts`, `export * from '../cjs/${name}.js';\n`);
+  }
 }
 
-const BUILDS = { client: buildClient, server: buildCommonJs };
+const BUILDS = { client: buildClient, server: buildServer };
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(BUILDS);
 await Promise.all(wanted.map((name) => BUILDS[name]()));
 console.log(`build: packages for ${wanted.join(' and ')}`);

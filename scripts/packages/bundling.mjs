@@ -6,17 +6,10 @@ import { fileURLToPath } from 'node:url';
 export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
 
 /**
- * Packages that aren't bundled into the program. The first two have native code, the third is loaded only for S3
- * backups, and the rest are loaded only when a client uses gRPC reflection.
+ * Packages that aren't bundled into the program. The first two have native code, and the third is optional. grpc-js
+ * loads the last one only for channelz and load reports, which Quorate doesn't use.
  */
-export const EXTERNAL_PACKAGES = [
-  'classic-level',
-  'lz4-napi',
-  '@aws-sdk/client-s3',
-  '@grpc/reflection',
-  '@grpc/proto-loader',
-  'grpc-health-check',
-];
+export const EXTERNAL_PACKAGES = ['classic-level', 'lz4-napi', '@aws-sdk/client-s3', '@grpc/proto-loader'];
 
 /** The licenses of all packages that these files belong to. */
 export function licensesOf(files) {

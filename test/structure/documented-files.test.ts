@@ -41,6 +41,7 @@ const ELSEWHERE = [
   'manifest.json',
   'ID/manifest.json',
   'dist/sbom.cdx.json',
+  'quorate-VERSION.cdx.json',
 ];
 
 function isThere(name: string): boolean {

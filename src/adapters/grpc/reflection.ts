@@ -72,9 +72,8 @@ function serve(call: ServerCall, { handle, serialize, deserialize }: LibraryMeth
 
 /** The library registers its services on a server, so pass it a fake server that collects them. */
 function load(): ReadonlyMap<string, LibraryMethod> {
-  const require = createRequire(import.meta.url);
-  const { ReflectionService } = require('@grpc/reflection') as typeof reflection;
-  const { loadSync } = require('@grpc/proto-loader') as typeof protoLoader;
+  const { ReflectionService } = loadLibrary('@grpc/reflection') as typeof reflection;
+  const { loadSync } = loadLibrary('@grpc/proto-loader') as typeof protoLoader;
   const found = new Map<string, LibraryMethod>();
   const collector: Pick<Server, 'addService'> = {
     addService(service, implementation) {
@@ -105,8 +104,7 @@ interface MessageDescriptor {
  * protobuf.js gives the entry type of `map<…> statuses` the name `Statuses`, but Go's tools require `StatusesEntry`.
  */
 function fixMapEntries(encoded: Buffer): Buffer {
-  const requireAsLoader = createRequire(createRequire(import.meta.url).resolve('@grpc/proto-loader'));
-  const { FileDescriptorProto } = requireAsLoader('protobufjs/ext/descriptor') as {
+  const { FileDescriptorProto } = loadLibrary('protobufjs/ext/descriptor') as {
     FileDescriptorProto: {
       decode(bytes: Buffer): { messageType: MessageDescriptor[] };
       encode(file: object): { finish(): Uint8Array };
@@ -125,18 +123,31 @@ function fixMapEntries(encoded: Buffer): Buffer {
   return toBuffer(FileDescriptorProto.encode(file).finish());
 }
 
-/** The directories with the .proto files: this package's, and the one that defines the health service. */
-export function protoFolders(): string[] {
-  const healthPackage = createRequire(import.meta.url).resolve('grpc-health-check/package.json');
-  return [ownFolder(), path.join(path.dirname(healthPackage), 'proto')];
+function loadLibrary(name: string): unknown {
+  const require = createRequire(import.meta.url);
+  const bundle = bundleFolder();
+  if (bundle === null) return require(name);
+  return (require(path.join(bundle, 'libraries.cjs')) as Record<string, unknown>)[name];
 }
 
-/** Searches upward for `proto/` in the package root, because built files and source files are at different depths. */
-function ownFolder(): string {
+/** The directories with the .proto files: this package's, and the one that defines the health service. */
+export function protoFolders(): string[] {
+  const health =
+    bundleFolder() ?? path.dirname(createRequire(import.meta.url).resolve('grpc-health-check/package.json'));
+  return [packageRoot(), health].map((folder) => path.join(folder, 'proto'));
+}
+
+/** Where the build puts the libraries and their .proto files. Returns null when running from source without a build. */
+function bundleFolder(): string | null {
+  const folder = path.join(packageRoot(), 'dist', 'reflection');
+  return existsSync(folder) ? folder : null;
+}
+
+/** Searches upward for the package root, because built files and source files are at different depths. */
+function packageRoot(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
-    const candidate = path.join(folder, 'proto');
-    if (existsSync(path.join(candidate, CACHE_PROTO))) return candidate;
+    if (existsSync(path.join(folder, 'proto', CACHE_PROTO))) return folder;
     const parent = path.dirname(folder);
     if (parent === folder) throw new Error(`proto/${CACHE_PROTO} is not part of this installation`);
     folder = parent;

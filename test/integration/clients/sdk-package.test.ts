@@ -1,7 +1,7 @@
 /**
  * Tests the two packages as users get them: packed in a fresh clone, and unpacked into the node_modules of two
  * projects. One project has only `@quorate/client`, and the other also has `quorate`. The examples from their docs run
- * in these projects.
+ * in these projects. During `npm run release`, npm installs the release's archives instead.
  */
 import { spawn } from 'node:child_process';
 import {
@@ -22,12 +22,22 @@ import { build } from 'esbuild';
 import { afterAll, beforeAll, describe, expect, it, type TestContext } from 'vitest';
 
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { Running } from '../../../chaos/processes/process-cluster.js';
+import {
+  createNodes,
+  Running,
+  Sandbox,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import type { Check } from '../../../chaos/verdict/check.js';
+import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../scripts/release/artifacts.js';
+import { reflectedServices } from '../../support/clients/grpc-client.js';
 
 interface Manifest {
   readonly version: string;
   readonly files: readonly string[];
   readonly dependencies: Readonly<Record<string, string>>;
+  readonly devDependencies: Readonly<Record<string, string>>;
 }
 
 const CLIENT_BYTES_MAX = 3_000_000;
@@ -94,6 +104,10 @@ async function pack(clone: string, what: string): Promise<string> {
 /** Creates a project with the packages from these archives, and links to their dependencies. */
 async function install(name: string, archives: Readonly<Record<string, string>>): Promise<string> {
   const project = path.join(folder, name);
+  if (IS_RELEASE_TEST) {
+    installInNewProject(project, ...Object.values(archives));
+    return project;
+  }
   for (const [packageName, archive] of Object.entries(archives)) {
     const inside = path.join(project, 'node_modules', packageName);
     mkdirSync(inside, { recursive: true });
@@ -110,8 +124,7 @@ function link(project: string, name: string): void {
   if (!existsSync(at)) symlinkSync(path.resolve('node_modules', name), at);
 }
 
-beforeAll(async () => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
+async function packInFreshClone(): Promise<{ client: string; server: string }> {
   const clone = path.join(folder, 'clone');
   for (const file of [
     ...manifestOf('.').files.filter((name) => !/^(dist\/|!)/.test(name)),
@@ -130,9 +143,15 @@ beforeAll(async () => {
     cpSync(file, path.join(clone, file), { recursive: true });
   }
   symlinkSync(path.resolve('node_modules'), path.join(clone, 'node_modules'));
-  const client = { '@quorate/client': await pack(clone, './packages/client') };
+  return { client: await pack(clone, './packages/client'), server: await pack(clone, '.') };
+}
+
+beforeAll(async () => {
+  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
+  const archives = IS_RELEASE_TEST ? ARTIFACTS : await packInFreshClone();
+  const client = { '@quorate/client': archives.client };
   withClient = await install('with-client', client);
-  withBoth = await install('with-both', { ...client, quorate: await pack(clone, '.') });
+  withBoth = await install('with-both', { ...client, quorate: archives.server });
   link(withBoth, 'vitest');
   cluster = await testCluster({ nodes: 1, shards: 4, deadline: '60s' });
 });
@@ -221,14 +240,92 @@ describe('@quorate/client', () => {
     ));
 });
 
-describe('quorate', () => {
-  it('has the program and its bill of materials', async () => {
-    const inside = path.join(withBoth, 'node_modules', 'quorate');
-    expect(existsSync(path.join(inside, 'dist/sbom.cdx.json'))).toBe(true);
-    const { out } = await run(inside, process.execPath, 'dist/bin/quorate.js', '--version');
-    expect(out).toContain(manifestOf('.').version);
+describe('the program', () => {
+  let inside = '';
+  let sandbox: Sandbox;
+
+  beforeAll(() => {
+    inside = path.join(withBoth, 'node_modules', 'quorate');
+    sandbox = new Sandbox(path.join(inside, 'dist/bin/quorate.js'));
+  });
+  afterAll(() => sandbox.close());
+
+  it('has the version of the package', async () => {
+    expect((await sandbox.run('--version')).out).toContain(manifestOf('.').version);
   });
 
+  it('lists every bundled package in its bill of materials', () => {
+    const read = (file: string): string => readFileSync(path.join(inside, 'dist', file), 'utf8');
+    const { components } = JSON.parse(read('sbom.cdx.json')) as {
+      components: { name: string; version: string }[];
+    };
+    const listed = components.map(({ name, version }) => `${name} ${version}`);
+    const bundled = ['bin', 'chaos', 'cjs', 'console', 'reflection'].flatMap(
+      (bundle) => read(`${bundle}/LICENSES`).match(/^[@a-z][\w./-]* \d+\.\d+\.\d+$/gm) ?? [],
+    );
+    expect(bundled.join()).toContain('@grpc/grpc-js');
+    const advice = 'add the library to scripts/dependencies/bundled-packages.ts';
+    expect(
+      bundled.filter((each) => !listed.includes(each)),
+      advice,
+    ).toEqual([]);
+  });
+
+  it('serves gRPC reflection and the console', async () => {
+    const [node] = (await createNodes(sandbox, 1, ['--single'])) as [ServerNode];
+    node.start();
+    await untilReady(node, 'the node is ready');
+    expect(await reflectedServices(node.grpc)).toEqual(
+      expect.arrayContaining(['quorate.v1.Cache', 'grpc.health.v1.Health']),
+    );
+    const script = await fetch(`http://127.0.0.1:${node.ports.http}/console.js`);
+    expect(await script.text()).toBe(readFileSync(path.join(inside, 'dist/console/console.js'), 'utf8'));
+  });
+
+  it('creates certificates', async () => {
+    expect(await sandbox.run('cert', 'ca')).toMatchObject({ code: 0, err: '' });
+  });
+
+  it('explains how to install S3 support', async () => {
+    const { code, err } = await sandbox.run('backup', 'list', 's3://backups/shop');
+    const version = manifestOf('.').devDependencies['@aws-sdk/client-s3'];
+    for (const text of [err, readFileSync('docs/get-started/installation.md', 'utf8')])
+      expect(text).toContain(`npm install @aws-sdk/client-s3@${version}`);
+    expect(code).toBe(3);
+  });
+
+  it('loads the chaos harness and the module that it preloads', async () => {
+    expect((await sandbox.run('chaos', '--faults', 'meteor')).err).toContain('meteor');
+    expect((await run(inside, process.execPath, 'dist/chaos/preload.js')).err).toContain(
+      'Error: set CHAOS_DATA',
+    );
+  });
+
+  // test/integration/chaos runs the same harness from the clone, so only a release spends time on this.
+  if (IS_RELEASE_TEST) {
+    it('runs a chaos test', async () => {
+      const { out, err } = await sandbox.run(
+        'chaos',
+        '--nodes',
+        '3',
+        '--minutes',
+        '0.1',
+        '--faults',
+        'kill',
+        '--json',
+      );
+      const { checks } = JSON.parse(out) as { checks: Check[] };
+      expect(
+        checks.map(({ name }) => name),
+        err,
+      ).toContain('linearizable');
+      // How much gets done depends on the machine.
+      expect(checks.filter(({ name, problems }) => name !== 'enough' && problems.length > 0)).toEqual([]);
+    });
+  }
+});
+
+describe('quorate', () => {
   it('has the client for import and for require', async () => {
     expect(await runFile(withBoth, 'imported.mjs', importing('quorate/client'))).toEqual(USED);
     expect(await runFile(withBoth, 'required.cjs', requiring('quorate/client'))).toMatchObject({

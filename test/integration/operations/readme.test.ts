@@ -1,11 +1,23 @@
-/** Follows README.md from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md. */
+/**
+ * Follows README.md from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md. The reader has a
+ * clone, except during `npm run release`, when the reader has installed the archive in an empty project.
+ */
 import { spawn, spawnSync } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../scripts/release/artifacts.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */
@@ -40,10 +52,15 @@ beforeAll(async () => {
     for (let i = 0; i < NODES; i++) ports.set(`${base + i}`, `${free[kind * NODES + i]}`);
     return [flag, `${free[kind * NODES]}`];
   });
-  // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
-  copyFileSync('package.json', sandbox.path('package.json'));
-  for (const name of ['scripts', 'dist', 'examples']) symlinkSync(path.resolve(name), sandbox.path(name));
-  mkdirSync(sandbox.path('node_modules'));
+  if (IS_RELEASE_TEST) {
+    installInNewProject(sandbox.folder, ARTIFACTS.server);
+    cpSync('examples/keep-writing.mjs', sandbox.path('examples/keep-writing.mjs'));
+  } else {
+    // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
+    copyFileSync('package.json', sandbox.path('package.json'));
+    for (const name of ['scripts', 'dist', 'examples']) symlinkSync(path.resolve(name), sandbox.path(name));
+    mkdirSync(sandbox.path('node_modules'));
+  }
   for (const name of RECIPE_PACKAGES) {
     const folder = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
     symlinkSync(path.resolve(folder, name), sandbox.path('node_modules', name));
@@ -62,8 +79,10 @@ function startJob(command: string, ...words: string[]): Running {
   return job;
 }
 
-async function npmStart(): Promise<Running> {
-  const cluster = startJob('npm', 'start', '--', ...flags);
+async function startDevCluster(): Promise<Running> {
+  const cluster = IS_RELEASE_TEST
+    ? startJob('npx', 'quorate', 'dev', ...flags)
+    : startJob('npm', 'start', '--', ...flags);
   await cluster.untilPrinted('quorate: ready, 3 nodes, 1 shard\n');
   return cluster;
 }
@@ -93,7 +112,10 @@ async function runRecipe(program: string): Promise<void> {
 
 async function type(shell: Running, commands: string): Promise<void> {
   shell.out = '';
-  shell.process.stdin?.write(`${withOwnPorts(commands)}echo ${BLOCK_END}\n`);
+  const typed = IS_RELEASE_TEST
+    ? commands.replace(/^alias quorate=.*/, "alias quorate='npx quorate'")
+    : commands;
+  shell.process.stdin?.write(`${withOwnPorts(typed)}echo ${BLOCK_END}\n`);
   // If a command fails, the shell exits, but the jobs that it started keep its output open.
   const isOver = (): boolean => shell.out.includes(`${BLOCK_END}\n`) || shell.process.exitCode !== null;
   await until(isOver, `the end of ${commands}`);
@@ -116,7 +138,7 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   // The second block is skipped, because it is the command that runs this test.
   expect([first?.[2], second?.[2]]).toEqual(['npm start\n', 'npm test\n']);
   expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(6);
-  const cluster = await npmStart();
+  const cluster = await startDevCluster();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
   for (const [, language, code = ''] of blocks) {
     if (code.includes('shard split')) await until(showsFourNodes, '`quorate status` shows four nodes');
@@ -134,7 +156,7 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   await until(isReady, 'the node that the reader restarted is ready');
   process.kill(-cluster.pid, 'SIGINT');
   await cluster.ended;
-  await npmStart();
+  await startDevCluster();
   await type(shell, 'quorate get greeting # prints: hello\n');
 });
 
@@ -148,7 +170,7 @@ describe('the recipes of docs/guides/sdk.md', () => {
   it.for(recipes)('%s', async ([, program], context) => {
     if (missingFor(program) !== undefined)
       context.skip('its packages are not installed (npm run test:libraries installs them)');
-    if (!existsSync(sandbox.path('data/dev/dev.json'))) await npmStart();
+    if (!existsSync(sandbox.path('data/dev/dev.json'))) await startDevCluster();
     await runRecipe(program);
   });
 });
