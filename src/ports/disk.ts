@@ -84,7 +84,7 @@ export interface Files {
    * - `create`: creates an empty file, replacing any existing one.
    * - `update`: opens an existing file or creates a new one.
    * - `private`: like `create`, but only the owner can read a new file.
-   * - `synced`: like `update`, but each write is durable when it completes (`O_DSYNC`).
+   * - `synced`: like `update`, but each write is durable when it completes (`O_DSYNC` on Linux).
    */
   open(
     path: string,
