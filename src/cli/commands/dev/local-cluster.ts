@@ -239,7 +239,7 @@ class LocalCluster {
       const statuses = answers.filter((status) => status !== null);
       const waiting = answers.findIndex((status) => status === null || !isReady(status));
       if (waiting < 0) return statuses;
-      const missing = answers[waiting]?.missing.join('no response yet ') ?? 'no answer yet';
+      const missing = answers[waiting]?.missing.join('; ') ?? 'no response yet';
       this.printProgress(`waiting for node ${waiting + 1} ${what}${missing === '' ? '' : `: ${missing}`}`);
       await sleep(POLL_MS);
     }
