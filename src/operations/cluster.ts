@@ -22,6 +22,8 @@ export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } a
 const CONCURRENCY_MAX = 64;
 /** How long to wait for each node when probing several endpoints. */
 const PROBE_MS = 2_000;
+/** How much longer to wait if no node responded in time. On a busy machine, a TLS handshake and a login can be slow. */
+const SLOW_PROBE_MS = 8_000;
 
 const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
 
@@ -60,6 +62,13 @@ export interface AdminPorts {
    * no cancellation.
    */
   onInterrupt?(listener: () => void): () => void;
+}
+
+interface Probed {
+  readonly address: string;
+  readonly status: StatusResponse | null;
+  readonly isRefused: boolean;
+  readonly isLate: boolean;
 }
 
 /** Sends control calls to any responsive node of one cluster. */
@@ -163,9 +172,14 @@ export class AdminClient {
     if (this.addresses.length === 0) this.addresses = await this.ports.defaultEndpoints();
     const [first = '', ...others] = this.addresses;
     if (others.length === 0) return first;
-    const answers = await Promise.all(
-      this.addresses.map(async (address) => ({ address, ...(await this.probe(address)) })),
-    );
+    const probeAll = (deadlineMs: number): Promise<Probed[]> =>
+      Promise.all(this.addresses.map((address) => this.probe(address, deadlineMs)));
+    let answers = await probeAll(PROBE_MS);
+    const isSlow =
+      answers.some(({ isLate }) => isLate) &&
+      answers.every(({ status, isRefused }) => status === null && !isRefused);
+    if (isSlow && this.timeoutMs > PROBE_MS)
+      answers = await probeAll(Math.min(SLOW_PROBE_MS, this.timeoutMs - PROBE_MS));
     const answering = answers.filter(({ status }) => status !== null);
     // Default endpoints may belong to different clusters; the first that answers is used.
     const isNamed = this.endpoints !== undefined;
@@ -185,11 +199,16 @@ export class AdminClient {
     throw new QuorateError('UNAVAILABLE', `no response from ${this.addresses.join(', ')}`);
   }
 
-  private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
-    const status = await orFailure(callControl(this.ports.control, address, 'status', {}, PROBE_MS));
+  private async probe(address: string, deadlineMs: number): Promise<Probed> {
+    const status = await orFailure(callControl(this.ports.control, address, 'status', {}, deadlineMs));
     return QuorateError.is(status)
-      ? { status: null, isRefused: isAccessError(status) }
-      : { status, isRefused: false };
+      ? {
+          address,
+          status: null,
+          isRefused: isAccessError(status),
+          isLate: status.code === 'DEADLINE_EXCEEDED',
+        }
+      : { address, status, isRefused: false, isLate: false };
   }
 }
 

@@ -260,6 +260,16 @@ describe('several endpoints', () => {
     ]);
   });
 
+  it('are given more time if none responds quickly', async () => {
+    let probes = 0;
+    const cluster = new FakeCluster(({ method }) => {
+      if (method !== 'status') return { plan: null, problems: [] };
+      return ++probes <= 2 ? { ...GONE, isTimeout: true } : { clusterId: 'c1' };
+    });
+    const { code } = await runCommand(['node', 'undrain', '1', '--endpoint', 'a:1,b:1'], cluster);
+    expect([code, probes]).toEqual([0, 4]);
+  });
+
   it('E159 come from QUORATE_ENDPOINTS when the command names none', async () => {
     vi.stubEnv('QUORATE_ENDPOINTS', 'a:1,b:1');
     const none = await runCommand(['status'], new FakeCluster(() => GONE));
