@@ -163,6 +163,24 @@ it('redis-py and the Python gRPC client can only read sessions', (context) => {
   expect(stdout, stderr).toBe("b'ann'\nNOPERM\nb'ann'\nPERMISSION_DENIED\nUNAUTHENTICATED\n");
 });
 
+it('user add --replace creates or replaces a user, and closes connections only if the password changes', async () => {
+  const add = (flags: string) => admin(`user add job --replace ${flags}`);
+  await add('--new-password-file shop --role writer');
+  const cache = await sdk({ user: 'job', password: SHOP });
+  const redis = new Redis(`rediss://job:${SHOP}@${node.resp}`, {
+    tls: { ca: authority.cert },
+    retryStrategy: () => null,
+  });
+  await redis.set('job:1', 'x');
+  await add('--new-password-file shop --role reader');
+  expect(await redis.get('job:1')).toBe('x');
+  await expect(redis.del('job:1')).rejects.toThrow(/^NOPERM/);
+  await add('--new-password-file admin --role reader');
+  await expect(cache.get('job:1')).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  await until(() => redis.status === 'end', 'the connection with the old password is closed');
+  await cache.close();
+});
+
 it('metrics require a login, but health checks do not', async () => {
   const pages = [
     page('/healthz'),
