@@ -107,6 +107,7 @@ beforeAll(async () => {
     'pod-security.kubernetes.io/warn': 'restricted',
   };
   await api.call('POST', '/api/v1/namespaces', { metadata: { name: 'shop', labels } });
+  await api.call('POST', '/api/v1/nodes', { metadata: { name: 'host', labels: { [ZONE]: 'west-1' } } });
   // These stand in for the operators' definitions, and accept any fields.
   const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } };
   for (const [kind, group] of Object.entries(CUSTOM_KINDS)) {
@@ -145,10 +146,9 @@ it('scales up without a drain, a restart or new Secrets', async () => {
 });
 
 it("passes a host's zone to its pod, and allows only one eviction at a time", async () => {
-  await api.call('POST', '/api/v1/nodes', { metadata: { name: 'host', labels: { [ZONE]: 'west-1' } } });
   await api.call('POST', `${CORE}/pods/quorate-0/binding`, {
     metadata: { name: 'quorate-0' },
-    target: { name: 'host' },
+    target: { kind: 'Node', name: 'host' },
   });
   expect((await get(`${CORE}/pods/quorate-0`)).metadata.labels[ZONE]).toBe('west-1');
 
@@ -169,10 +169,7 @@ it("passes a host's zone to its pod, and allows only one eviction at a time", as
 it.each([
   [{ nodes: 3, scaleDownHooks: false }, 'lowering nodes without draining them can lose data'],
   [{ nodes: 5, insecure: true }, "insecure can't be changed"],
-  [
-    { nodes: 5, clusterDomain: 'other.local', tls: { existingSecret: 'own' } },
-    "clusterDomain can't be changed",
-  ],
+  [{ nodes: 5, clusterDomain: 'other.local' }, "clusterDomain can't be changed"],
   [{ nodes: 5, tls: { extraDnsNames: ['cache.example.com'] } }, 'was generated for other DNS names'],
 ])('rejects an upgrade to %j', async (values, message) => {
   expect(await upgrade(values)).toMatchObject({ code: 1, err: expect.stringContaining(message) as string });
