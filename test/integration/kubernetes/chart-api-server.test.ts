@@ -48,7 +48,7 @@ let plane: ControlPlane | undefined;
 let api: ControlPlane;
 
 const run = (args: readonly string[], values?: object): Promise<Finished> =>
-  helm([...args, '--namespace', 'shop', '--kubeconfig', api.kubeconfig], values);
+  helm([...args, '--namespace', 'shop'], values, api.env);
 const upgrade = (values: object) => run(['upgrade', 'quorate', CHART], values);
 const get = (url: string) => api.call<Item>('GET', url);
 

@@ -28,7 +28,11 @@ export interface Reply {
 
 export class ControlPlane {
   private readonly directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-control-plane-'));
-  readonly kubeconfig = path.join(this.directory, 'kubeconfig');
+  /** The variables with which a client connects, and keeps its cache out of the home directory. */
+  readonly env = {
+    KUBECONFIG: path.join(this.directory, 'kubeconfig'),
+    KUBECACHEDIR: path.join(this.directory, 'cache'),
+  };
   private readonly token = randomUUID();
   private readonly processes: Running[] = [];
   private server = '';
@@ -85,7 +89,7 @@ export class ControlPlane {
       return (await this.send('GET', '/readyz').catch(() => null))?.status === 200;
     }, 'kube-apiserver is ready');
     this.launch('kube-controller-manager', {
-      kubeconfig: this.kubeconfig,
+      kubeconfig: this.env.KUBECONFIG,
       controllers: CONTROLLERS,
       'leader-elect': false,
       'secure-port': 0,

@@ -66,8 +66,10 @@ export function hasHelm(): boolean {
 }
 
 /** `values` take the place of a values file. */
-export function helm(args: readonly string[], values?: object): Promise<Finished> {
-  const child = spawn('helm', values === undefined ? args : [...args, '--values', '-']);
+export function helm(args: readonly string[], values?: object, env: object = {}): Promise<Finished> {
+  const child = spawn('helm', values === undefined ? args : [...args, '--values', '-'], {
+    env: { ...process.env, ...env },
+  });
   child.stdin.end(values === undefined ? undefined : JSON.stringify(values));
   return new Running(child).ended;
 }
