@@ -72,6 +72,7 @@ interface FieldCode {
 
 export function generate(target: Target): string {
   const all = load(target.sources);
+  assertDistinctNames(all);
   const body = all.flatMap((object) => {
     if (object instanceof protobuf.Enum) return enumCode(object, target);
     if (!(object instanceof protobuf.Type)) return [];
@@ -96,11 +97,33 @@ export function generate(target: Target): string {
   ].join('\n');
 }
 
+/**
+ * Throws if two files define the same protobuf name. `generate` doesn't notice this when the files belong to different
+ * targets, but reflection and other languages' generators load them together.
+ */
+export function checkTogether(targets: readonly Pick<Target, 'sources'>[]): void {
+  load(targets.flatMap(({ sources }) => sources));
+}
+
+/** Messages and enums with different protobuf names can still get the same name in TypeScript. */
+function assertDistinctNames(all: readonly ReflectionObject[]): void {
+  const seen = new Map<string, string>();
+  for (const object of all) {
+    if (!(object instanceof protobuf.Type || object instanceof protobuf.Enum)) continue;
+    const name = nameOf(object);
+    assert(
+      !seen.has(name),
+      `${seen.get(name)} and ${object.fullName} are both generated as ${name}; rename one of them`,
+    );
+    seen.set(name, object.fullName);
+  }
+}
+
 /** All definitions in the files, with their tags as options. */
 function load(sources: readonly string[]): ReflectionObject[] {
   const parse = (preferTrailingComment: boolean): ReflectionObject[] => {
     const root = new protobuf.Root();
-    root.resolvePath = (origin, file) => path.join(ROOT, origin === '' ? '' : 'proto', file);
+    root.resolvePath = (origin, file) => path.resolve(ROOT, origin === '' ? '' : 'proto', file);
     root.loadSync([...sources], { alternateCommentMode: true, preferTrailingComment }).resolveAll();
     const walk = (object: ReflectionObject): ReflectionObject[] => [
       object,

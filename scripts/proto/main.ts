@@ -2,8 +2,9 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { generate, ROOT, TARGETS } from './generate.js';
+import { checkTogether, generate, ROOT, TARGETS } from './generate.js';
 
+checkTogether(TARGETS);
 for (const target of TARGETS) {
   const file = path.join(ROOT, target.output);
   mkdirSync(path.dirname(file), { recursive: true });
