@@ -312,15 +312,16 @@ describe('the program', () => {
         '0.1',
         '--faults',
         'kill',
+        '--workload',
+        'register,counter',
         '--json',
       );
       const { checks } = JSON.parse(out) as { checks: Check[] };
-      expect(
-        checks.map(({ name }) => name),
-        err,
-      ).toContain('linearizable');
-      // How much gets done depends on the machine.
-      expect(checks.filter(({ name, problems }) => name !== 'enough' && problems.length > 0)).toEqual([]);
+      const linearizable = checks.find(({ name }) => name === 'linearizable');
+      expect(linearizable?.holds, err).toMatch(/all [1-9]\d* acknowledged operations/);
+      // These two checks measure speed, and other tests are running at the same time.
+      const timed = ['enough', 'availability'];
+      expect(checks.filter(({ name, problems }) => !timed.includes(name) && problems.length > 0)).toEqual([]);
     });
   }
 });
