@@ -14,6 +14,8 @@ const POLL_MS_MIN = 50;
 const POLL_MS_MAX = 1_000;
 /** How long to wait before treating something as hung. It is generous because the machine may be busy. */
 const TIMEOUT_MS = 90_000;
+/** On Windows, every signal terminates a process. To shut a node down gracefully there, close its standard input. */
+const STOPS_BY_INPUT = process.platform === 'win32';
 const WAIT = `${TIMEOUT_MS / 1000}s`;
 
 export interface Ports {
@@ -133,7 +135,8 @@ export class Sandbox {
     for (const pid of this.pids) if (isAlive(pid)) process.kill(pid, 'SIGKILL');
     for (const running of this.running) await running.kill();
     await until(() => !this.pids.some(isAlive), 'all processes have exited');
-    rmSync(this.folder, { recursive: true, force: true });
+    // Windows may keep a process's files locked for a moment after it exits.
+    rmSync(this.folder, { recursive: true, force: true, maxRetries: 10 });
   }
 }
 
@@ -187,6 +190,7 @@ export class ServerNode {
       '--data',
       this.folder,
       ...(isFirst ? [...flags, ...join, ...this.extra] : []),
+      ...(STOPS_BY_INPUT ? ['--watch-parent'] : []),
       ...changes,
     ];
     this.running = this.sandbox.start(words, { wrap, logTo: this.logFile, program: this.program });
@@ -194,7 +198,9 @@ export class ServerNode {
 
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<Finished> {
     if (!this.running) throw new Error(`node ${this.number} was never started`);
-    return this.running.kill(signal);
+    if (signal !== 'SIGTERM' || !STOPS_BY_INPUT) return this.running.kill(signal);
+    this.running.process.stdin?.end();
+    return this.running.ended;
   }
 
   log(): string {

@@ -6,6 +6,7 @@ import { nodeFiles } from '../../src/adapters/disk/node-files.js';
 import { MemoryFiles } from '../../src/adapters/disk/memory-storage.js';
 import { simDiskHost } from './disk-hosts.js';
 import { filesSuite } from './files.js';
+import { skipWithout } from '../support/platforms/features.js';
 
 describe('files, simulated', () => {
   filesSuite(async () => {
@@ -35,7 +36,8 @@ describe('files, real', () => {
     }),
   );
 
-  it('a new directory is not accessible to other users', async () => {
+  it('a new directory is not accessible to other users', async (context) => {
+    skipWithout('file modes and owners', context);
     const folder = join(root, 'data');
     expect(await new Promise((resolve) => nodeFiles.makeFolder(folder, resolve))).toBeNull();
     expect(statSync(folder).mode & 0o777).toBe(0o700);

@@ -71,5 +71,8 @@ function errorsOf(test: TestCase): readonly SerializedError[] {
 
 /** Shortens `test/unit/kv/x.test.ts` to `unit/kv/x`, the form that the page uses. */
 export function shortFile(file: string): string {
-  return file.replace(/^.*?\btest\//, '').replace(/\.test\.ts$/, '');
+  return file
+    .replaceAll('\\', '/')
+    .replace(/^.*?\btest\//, '')
+    .replace(/\.test\.ts$/, '');
 }

@@ -3,6 +3,7 @@
  * `src/host/host.ts`.
  */
 import { readdirSync, readFileSync } from 'node:fs';
+import { sep } from 'node:path';
 import { expect, it } from 'vitest';
 
 const FOLDERS = [
@@ -19,7 +20,9 @@ const FOLDERS = [
   '.ci',
 ];
 const files = FOLDERS.flatMap((folder) =>
-  readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => `/${folder}/${name}`),
+  readdirSync(folder, { recursive: true, encoding: 'utf8' }).map(
+    (name) => `/${folder}/${name.replaceAll(sep, '/')}`,
+  ),
 )
   .filter((name) => !/\/(node_modules|dist|site\/pages)\//.test(name))
   .concat(readdirSync('.').map((name) => `/${name}`));

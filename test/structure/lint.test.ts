@@ -52,7 +52,8 @@ beforeAll(() => {
   for (const [rule, code] of Object.entries(VIOLATIONS))
     writeFileSync(path.join(tree, 'src', 'kv', `${rule}.ts`), code);
   const tools = path.resolve('node_modules', '.bin');
-  const { stdout, stderr } = spawnSync(path.join(tools, 'oxlint'), ['--format', 'unix'], {
+  const oxlint = path.resolve('node_modules', 'oxlint', 'bin', 'oxlint');
+  const { stdout, stderr } = spawnSync(process.execPath, [oxlint, '--format', 'unix'], {
     cwd: tree,
     encoding: 'utf8',
     env: { ...process.env, PATH: `${tools}${path.delimiter}${process.env['PATH']}` },

@@ -5,21 +5,22 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
-const FAKE_NPM = `#!/bin/sh
-echo "npm $1"
-mkdir -p node_modules && cp package-lock.json node_modules/.package-lock.json
-`;
+const FAKE_NPM = `console.log('npm', process.argv[2]);
+require('node:fs').cpSync('package-lock.json', 'node_modules/.package-lock.json');`;
 
 it('a fresh clone is set up once, and again when the lock file changes', () => {
   const clone = mkdtempSync(path.join(os.tmpdir(), 'quorate-setup-'));
   onTestFinished(() => rmSync(clone, { recursive: true }));
   mkdirSync(path.join(clone, 'scripts'));
   copyFileSync('scripts/setup.mjs', path.join(clone, 'scripts/setup.mjs'));
-  writeFileSync(path.join(clone, 'npm'), FAKE_NPM, { mode: 0o755 });
+  writeFileSync(path.join(clone, 'fake-npm.cjs'), FAKE_NPM);
+  const command = `"${process.execPath}" fake-npm.cjs`;
+  writeFileSync(path.join(clone, 'npm'), `#!/bin/sh\n${command} "$@"\n`, { mode: 0o755 });
+  writeFileSync(path.join(clone, 'npm.cmd'), `@${command} %*\r\n`);
   const installs = ['1.0.0', '1.0.0', '1.0.1'].map((version) => {
     const lock = { packages: { '': {}, 'node_modules/library': { version } } };
     writeFileSync(path.join(clone, 'package-lock.json'), JSON.stringify(lock));
-    const env = { PATH: `${clone}:${process.env['PATH']}` };
+    const env = { PATH: clone };
     const { status, stdout, stderr } = spawnSync(process.execPath, ['scripts/setup.mjs'], {
       cwd: clone,
       env,

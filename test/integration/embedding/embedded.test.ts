@@ -15,6 +15,7 @@ import {
   type LogEntry,
   type StartNodeOptions,
 } from '../../../src/roots/embedded.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const AS_STRING = { as: 'string' } as const;
 
@@ -81,7 +82,7 @@ it('finishes the calls in flight before it stops', async () => {
 
 it('refuses a data directory that is in use, even under another path, and does not disturb its node', async () => {
   const { client } = await start();
-  symlinkSync(folder, path.join(folder, 'link'));
+  symlinkSync(folder, path.join(folder, 'link'), 'junction');
   for (const dataDir of [path.join(folder, 'data'), path.join(folder, 'link', 'data')]) {
     await expect(start({ dataDir })).rejects.toMatchObject({
       code: 'REFUSED',
@@ -91,7 +92,8 @@ it('refuses a data directory that is in use, even under another path, and does n
   await client.set('k', 'v');
 });
 
-it('notifies the application when its data directory is gone', async () => {
+it('notifies the application when its data directory is gone', async (context) => {
+  skipWithout('renaming a directory that is in use', context);
   const node = await start();
   renameSync(path.join(folder, 'data'), path.join(folder, 'moved'));
   expect(await node.ended).toMatchObject({ code: 'UNAVAILABLE', details: { reason: 'disk' } });

@@ -15,6 +15,7 @@ import {
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const VALUE_BYTES_MAX = 8 * 1024 * 1024;
 type Events = AsyncGenerator<ServerEvent>;
@@ -262,8 +263,12 @@ describe('data', () => {
   const large = randomBytes(3 * 1024 * 1024);
   const valueOf = async (key: string): Promise<Buffer> => (await other.call<Buffer>('getKey', { key })).body;
 
-  it('G8 is downloaded as an archive that tar unpacks, and the command line verifies', async () => {
+  beforeAll(async () => {
     await api.call('putKey', { key: 'data:large', body: large });
+  });
+
+  it('G8 is downloaded as an archive that tar unpacks, and the command line verifies', async (context) => {
+    skipWithout('GNU tar', context);
     const { body: archive } = await api.call<Buffer>('backup');
     const folder = sandbox.path('unpacked');
     mkdirSync(folder);
@@ -318,11 +323,13 @@ describe('data', () => {
   it('is deleted by a prefix, but not by an empty one', async () => {
     for (const given of [{}, { prefix: '' }])
       expect(await api.call('deletePrefix', given)).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
-    expect((await api.call('deletePrefix', { prefix: 'copy' })).body).toEqual({ deleted: 3 });
+    for (const key of ['old:1', 'old:2', 'old:3']) await api.call('putKey', { key, body: Buffer.from(key) });
+    expect((await api.call('deletePrefix', { prefix: 'old:' })).body).toEqual({ deleted: 3 });
     expect((await api.call('getKey', { key: 'data:large' })).status).toBe(200);
   });
 
-  it('has a support bundle', async () => {
+  it('has a support bundle', async (context) => {
+    skipWithout('GNU tar', context);
     const { body } = await api.call<Buffer>('supportBundle');
     expect(execFileSync('tar', ['tz'], { input: body }).toString()).toMatch(
       /doctor\.json.*node-1\/log\.jsonl.*node-2\/log\.jsonl/s,

@@ -10,14 +10,14 @@ const RELATIVE_IMPORT = /\b(?:from |import |import\()'(\.[^']*)'/g;
 export function checkShipped(tree: string): CheckResult {
   const files = SHIPPED.filter((folder) => existsSync(path.join(tree, folder)))
     .flatMap((folder) =>
-      readdirSync(path.join(tree, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
-        path.join(folder, name),
+      readdirSync(path.join(tree, folder), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `${folder}/${name.replaceAll(path.sep, '/')}`,
       ),
     )
     .filter((file) => /\.tsx?$/.test(file));
   const problems = files.flatMap((file) =>
     [...readFileSync(path.join(tree, file), 'utf8').matchAll(RELATIVE_IMPORT)]
-      .map(([, name = '']) => path.join(path.dirname(file), name))
+      .map(([, name = '']) => path.posix.join(path.posix.dirname(file), name))
       .filter((target) => /^(test|scripts)\//.test(target))
       .map((target) => `${file} imports ${target}`),
   );

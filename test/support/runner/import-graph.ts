@@ -32,7 +32,8 @@ export function graphOf(root: string, withLater = true): Set<string> {
   for (const file of found) {
     if (!file.endsWith('.ts')) continue;
     for (const name of loadedBy(file, withLater)) {
-      if (name.startsWith('.')) found.add(path.join(path.dirname(file), name.replace(/\.js$/, '.ts')));
+      if (name.startsWith('.'))
+        found.add(path.posix.join(path.posix.dirname(file), name.replace(/\.js$/, '.ts')));
       else if (!name.startsWith('node:')) found.add(name);
     }
   }

@@ -1,14 +1,14 @@
 /** Test server ports are exclusive, both within this process and across processes. */
 import { execFile } from 'node:child_process';
 import net from 'node:net';
-import path from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 
 import { expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 
-const MODULE = path.resolve('chaos/processes/own-ports.ts');
+const MODULE = pathToFileURL('chaos/processes/own-ports.ts').href;
 
 it('gives each process ports of its own, even while nobody listens on them', async () => {
   const mine = new Set(await freePorts(400));

@@ -9,6 +9,7 @@ import { describe, expect, it } from 'vitest';
 
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
 
@@ -26,7 +27,8 @@ function offered(script: string, ...words: string[]): string[] {
 }
 
 describe('completion', () => {
-  it('offers commands, then subcommands, then flags, and files for values', async () => {
+  it('offers commands, then subcommands, then flags, and files for values', async (context) => {
+    skipWithout('a Unix shell', context);
     const script = await scriptFor('bash');
     expect(offered(script, 'sh')).toEqual(['shard']);
     expect(offered(script, 'shard', 'ver')).toEqual(['verify']);

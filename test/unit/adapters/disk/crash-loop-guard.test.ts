@@ -7,6 +7,7 @@ import { ClassicLevel } from 'classic-level';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { CrashLoopGuard, levelStores } from '../../../../src/adapters/disk/level-store.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 
 const KEYS = 100;
 const ROUNDS = 4;
@@ -41,7 +42,8 @@ function openElsewhere(store: string): string | null {
   return spawnSync(process.execPath, ['-e', script, store], { stdio: 'ignore' }).signal;
 }
 
-it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async () => {
+it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async (context) => {
+  skipWithout("Linux's build of LevelDB", context);
   const folder = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const store = path.join(folder, 'log');

@@ -2,22 +2,23 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import path from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { describeDenied } from '../../../../src/adapters/disk/node-files.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 
 /** A user id that doesn't exist on any machine. */
 const OTHER = 54_321;
 const ME = userInfo().username;
 let folder = '';
 
-beforeEach(() => {
+beforeEach((context) => {
+  skipWithout('file modes and owners', context);
   folder = mkdtempSync(path.join(tmpdir(), 'quorate-denied-'));
+  context.onTestFinished(() => rmSync(folder, { recursive: true }));
   mkdirSync(path.join(folder, 'log'));
   writeFileSync(path.join(folder, 'FORMAT'), '');
   writeFileSync(path.join(folder, 'log', 'LOCK'), '');
 });
-
-afterEach(() => rmSync(folder, { recursive: true }));
 
 function callerWithout(denied: string, uid = OTHER) {
   return { uid, mayUse: (file: string): boolean => file !== denied };

@@ -5,6 +5,7 @@ import { createGrpcClientTransport } from '../../../../src/adapters/grpc/client-
 import { MetricsRegistry } from '../../../../src/base/index.js';
 import type { CacheHandler, MessageStreamHandler } from '../../../../src/ports/index.js';
 import { grpcServer, onlyCache } from '../../../support/clients/rpc-handlers.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 
 const NAME = 'moving.test';
 const HANDLER: MessageStreamHandler = {
@@ -38,7 +39,8 @@ function listen(address: string): Promise<{ port: number; close: () => Promise<v
   });
 }
 
-it('E157 looks a name up again soon after its address has changed', async () => {
+it('E157 looks a name up again soon after its address has changed', async (context) => {
+  skipWithout('loopback addresses other than 127.0.0.1', context);
   const first = await listen('127.0.0.1:0');
   await listen(`127.0.0.2:${first.port}`);
   let address = '127.0.0.1';

@@ -15,6 +15,7 @@ import type {
   ManageRequest,
 } from '../../../../src/ports/index.js';
 import { grpcServer, onlyControl } from '../../../support/clients/rpc-handlers.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 
 const POSITION = {
   ...{ id: 3, firstSlot: 1, lastSlot: 9, index: 9, term: 2 },
@@ -632,7 +633,8 @@ describe('control over gRPC', () => {
     );
   });
 
-  it('E157 looks a name up again soon after its address changed', { timeout: 20_000 }, async () => {
+  it('E157 looks a name up again soon after its address changed', { timeout: 20_000 }, async (context) => {
+    skipWithout('loopback addresses other than 127.0.0.1', context);
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
     let leadsTo = '127.0.0.9';
     const lookup = vi

@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { buildSync } from 'esbuild';
 import { expect, test } from 'vitest';
 import { inOrderOfStart } from '../../../../src/adapters/platform/priority.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 test('thread ids wrap around after the highest one', () => {
@@ -41,12 +42,10 @@ function tell(command: string, before: readonly string[]): unknown {
   return JSON.parse(spawnSync(command, [...before, ...words], { encoding: 'utf8', timeout: 30_000 }).stdout);
 }
 
-test.runIf(process.platform === 'linux')(
-  'threads that collect garbage have a lower priority than the event loop',
-  () => {
-    const nice = autogroupsRule() ? 10 : 0;
-    expect(tell('setsid', ['--wait', process.execPath])).toEqual({ own: 0, busy: [nice] });
-    // Priorities stay unchanged where the threads would rank below other processes.
-    expect(tell(process.execPath, [])).toEqual({ own: 0, busy: [0] });
-  },
-);
+test('threads that collect garbage have a lower priority than the event loop', (context) => {
+  skipWithout("Linux's scheduling priorities", context);
+  const nice = autogroupsRule() ? 10 : 0;
+  expect(tell('setsid', ['--wait', process.execPath])).toEqual({ own: 0, busy: [nice] });
+  // Priorities stay unchanged where the threads would rank below other processes.
+  expect(tell(process.execPath, [])).toEqual({ own: 0, busy: [0] });
+});

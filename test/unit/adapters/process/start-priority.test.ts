@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { lowerPriorityWhileStarting } from '../../../../src/adapters/platform/priority.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 class FakeAutogroup {
@@ -80,7 +81,8 @@ for (const nice of told[0] === null ? [] : [10, 0]) {
 console.log(JSON.stringify(told));
 `;
 
-test('the kernel accepts the changes, where it has such priorities', () => {
+test('the kernel accepts the changes, where it has such priorities', (context) => {
+  skipWithout("Linux's scheduling priorities", context);
   const words = ['--import', 'tsx', '--input-type=module', '--eval', PROGRAM];
   const tell = (command: string, before: readonly string[]): unknown =>
     JSON.parse(spawnSync(command, [...before, ...words], { encoding: 'utf8', timeout: 30_000 }).stdout);

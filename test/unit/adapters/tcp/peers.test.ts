@@ -17,6 +17,7 @@ import {
 import { ByteWriter, Prng } from '../../../../src/base/index.js';
 import { realWorld } from '../../../conformance/world.js';
 import { SlowRelay, startPeer, stopPeer, type TestPeer, type TestPeerOptions } from './peers-support.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 
 const MIB = 1024 * 1024;
 const peers: TestPeer[] = [];
@@ -282,7 +283,8 @@ describe('writing', () => {
   });
 });
 
-it('E157 looks the name of a peer up with each dial', async () => {
+it('E157 looks the name of a peer up with each dial', async (context) => {
+  skipWithout('loopback addresses other than 127.0.0.1', context);
   const [a, b] = [await peer(1), await peer(2)];
   let leadsTo = '127.0.0.9';
   const lookup = vi.spyOn(dns, 'lookup').mockImplementation(((

@@ -10,6 +10,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { readCertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import { FakeCluster } from '../../../support/clients/cluster-answers.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
+import { systemHas } from '../../../support/platforms/features.js';
 
 let folder: string;
 beforeEach(() => void (folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-cert-'))));
@@ -40,7 +41,7 @@ it('creates a CA, and issues node and client certificates from it', async () => 
   expect(node.validTo).toBe(read('ca.crt').validTo);
   for (const name of ['10.0.0.1', 'client.alice']) {
     expect(read(`${name}.crt`).verify(read('ca.crt').publicKey)).toBe(true);
-    expect(statSync(file(`${name}.key`)).mode & 0o777).toBe(0o600);
+    if (systemHas('file modes and owners')) expect(statSync(file(`${name}.key`)).mode & 0o777).toBe(0o600);
     const files = { cert: file(`${name}.crt`), key: file(`${name}.key`), ca: file('ca.crt') };
     expect(readCertificateFiles(files, Date.now())).toMatchObject({ ok: true });
   }

@@ -3,6 +3,8 @@ import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { expect, it, type TestContext } from 'vitest';
 
+import { skipWithout } from '../../../support/platforms/features.js';
+
 const SCRIPT = '/usr/bin/script';
 const ROWS = 5;
 const COLUMNS = 33;
@@ -52,6 +54,7 @@ const LOOK = `console.log(JSON.stringify({
 const RED = '\u001b[1;31mout\u001b[0m';
 
 const needsScript = (context: TestContext): void => {
+  skipWithout('script(1) from util-linux', context);
   if (!existsSync(SCRIPT)) context.skip(`${SCRIPT} is not installed (apt-get install bsdutils)`);
 };
 
