@@ -57,6 +57,12 @@ export function levelLog(
   };
 }
 
+/** On Windows, the system's part of the message is in the user's language, so there the manifest itself is checked. */
+function reportsMissingFile(message: string): boolean {
+  const manifest = /IO error: (.*MANIFEST-\d+): /.exec(message)?.[1];
+  return MISSING_FILE.test(message) || (manifest !== undefined && !existsSync(manifest));
+}
+
 /** Returns a function that opens stores with a write buffer of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
   const options = { ...OPTIONS, writeBufferSize, maxOpenFiles };
@@ -76,7 +82,7 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
         if ((error as Coded).code !== 'LOG_UNUSABLE') await guard.end();
         const described = describeLevelError(error, `can't open ${path}`);
         // LevelDB reports a missing table as corruption, but a missing manifest as an I/O error.
-        if (MISSING_FILE.test(described.message)) described.code = 'CORRUPT';
+        if (reportsMissingFile(described.message)) described.code = 'CORRUPT';
         onNextTurn(() => done(described, null));
       },
     );
