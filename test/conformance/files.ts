@@ -1,6 +1,7 @@
 /** The conformance suite for the file system port. It runs on both the simulated and the real file system. */
 import { expect, it } from 'vitest';
 import type { Files, OpenFile } from '../../src/ports/index.js';
+import { skipWithout } from '../support/platforms/features.js';
 
 export interface FilesHost {
   readonly files: Files;
@@ -89,7 +90,8 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => host.files.syncFolder(deep, done));
   });
 
-  it('renames over an existing file, which stays readable if it was open', async () => {
+  it('renames over an existing file, which stays readable if it was open', async (context) => {
+    skipWithout('renaming files and directories that are in use', context);
     const host = await makeHost();
     const [from, to] = [`${host.folder}/from`, `${host.folder}/to`];
     await writeAll(host, to, 'old');

@@ -20,7 +20,7 @@ it('a fresh clone is set up once, and again when the lock file changes', () => {
   const installs = ['1.0.0', '1.0.0', '1.0.1'].map((version) => {
     const lock = { packages: { '': {}, 'node_modules/library': { version } } };
     writeFileSync(path.join(clone, 'package-lock.json'), JSON.stringify(lock));
-    const env = { PATH: clone };
+    const env = { ...process.env, PATH: `${clone}${path.delimiter}${process.env['PATH']}` };
     const { status, stdout, stderr } = spawnSync(process.execPath, ['scripts/setup.mjs'], {
       cwd: clone,
       env,

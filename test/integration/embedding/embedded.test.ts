@@ -93,7 +93,7 @@ it('refuses a data directory that is in use, even under another path, and does n
 });
 
 it('notifies the application when its data directory is gone', async (context) => {
-  skipWithout('renaming a directory that is in use', context);
+  skipWithout('renaming files and directories that are in use', context);
   const node = await start();
   renameSync(path.join(folder, 'data'), path.join(folder, 'moved'));
   expect(await node.ended).toMatchObject({ code: 'UNAVAILABLE', details: { reason: 'disk' } });

@@ -15,15 +15,15 @@ export function checkFolders(tree: string): CheckResult {
   for (const file of files) {
     const { importedFiles } = ts.preProcessFile(readFileSync(path.join(tree, file), 'utf8'));
     for (const { fileName } of importedFiles)
-      if (fileName.startsWith('.')) addImport(imports, file, path.join(path.dirname(file), fileName));
+      if (fileName.startsWith('.')) addImport(imports, file, path.posix.join(path.dirname(file), fileName));
   }
   return { files: files.length, problems: findCycles(imports) };
 }
 
 /** Records the import at the level where the two paths diverge, if both continue in a subfolder there. */
 function addImport(imports: SiblingImports, from: string, to: string): void {
-  const fromFolders = path.dirname(from).split(path.sep);
-  const toFolders = path.dirname(to).split(path.sep);
+  const fromFolders = path.dirname(from).split('/');
+  const toFolders = path.dirname(to).split('/');
   const depth = fromFolders.findIndex((name, i) => name !== toFolders[i]);
   if (depth === -1 || depth >= toFolders.length) return;
   const folder = fromFolders.slice(0, depth + 1).join('/');

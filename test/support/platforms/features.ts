@@ -8,10 +8,12 @@ import type { TestContext } from 'vitest';
 const ALSO_ON = {
   'a Unix shell': ['darwin'],
   'file modes and owners': ['darwin'],
-  'renaming a directory that is in use': ['darwin'],
+  'renaming files and directories that are in use': ['darwin'],
+  'file descriptors for sockets': ['darwin'],
   'loopback addresses other than 127.0.0.1': ['win32'],
   "Linux's scheduling priorities": [],
   "Linux's build of LevelDB": [],
+  "Linux's O_DSYNC": [],
   'GNU tar': [],
   'script(1) from util-linux': [],
 } satisfies Record<string, NodeJS.Platform[]>;

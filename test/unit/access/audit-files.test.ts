@@ -8,6 +8,7 @@ import { AuditTrail } from '../../../src/access/index.js';
 import { createAuditFiles } from '../../../src/adapters/index.js';
 import { MetricsRegistry } from '../../../src/base/index.js';
 import { silentLogger } from '../../support/silent-logger.js';
+import { systemHas } from '../../support/platforms/features.js';
 
 const EVENT = {
   user: 'ann',
@@ -47,7 +48,8 @@ it('full files are rotated, and a flood does not push out administrative actions
   expect(readdirSync(folder)).toEqual(['admin.jsonl', 'data.jsonl', 'data.jsonl.1', 'data.jsonl.2']);
   for (const name of readdirSync(folder)) {
     const { size, mode } = statSync(path.join(folder, name));
-    expect([size <= 4096, mode & 0o777]).toEqual([true, 0o600]);
+    expect(size).toBeLessThanOrEqual(4096);
+    if (systemHas('file modes and owners')) expect(mode & 0o777).toBe(0o600);
   }
 });
 

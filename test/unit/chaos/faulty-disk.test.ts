@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { NO_FAULTS, type NodeFaults } from '../../../chaos/cluster/node-faults.js';
 import { cutPower, DurableNotes, storeLogs } from '../../../chaos/cluster/durable-notes.js';
 import { FaultyDisk, type Level } from '../../../chaos/preload/faulty-disk.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const { O_CREAT, O_DSYNC, O_RDWR, O_TRUNC } = nodeFs.constants;
 
@@ -115,7 +116,8 @@ describe('in-place writes', () => {
     expect(content()).toBe('aa......');
   });
 
-  it('with O_DSYNC are durable when they return, and hang while fsyncs do', async () => {
+  it('with O_DSYNC are durable when they return, and hang while fsyncs do', async (context) => {
+    skipWithout("Linux's O_DSYNC", context);
     file = await opened(`${data}/journal`, O_DSYNC);
     await write(file, 'aa', 0);
     faults = { ...NO_FAULTS, holdsSyncs: true };

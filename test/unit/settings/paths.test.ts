@@ -7,6 +7,7 @@ import { afterAll, expect, it } from 'vitest';
 import { readSettings } from '../../../src/adapters/disk/settings-files.js';
 import type { LoadedSettings, SettingName } from '../../../src/settings/index.js';
 
+const KEY = path.resolve('/etc/n.key');
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate paths '));
 afterAll(() => rmSync(folder, { recursive: true }));
 
@@ -30,13 +31,13 @@ it('stores every path of a flag as an absolute one', () => {
   const { toStore } = read({
     ...Object.fromEntries(names.map((name) => [name, `./${name}`])),
     data: folder,
-    'tls.http': 'optional,cert=h.crt,key=/etc/h.key',
+    'tls.http': `optional,cert=h.crt,key=${KEY}`,
     resp: '127.0.0.1:7379 127.0.0.1:7380,clientAuth=require,ca=../r.crt',
   });
   expect(JSON.parse(toStore)).toMatchObject({
     settings: {
       ...Object.fromEntries(names.map((name) => [name, path.resolve(name)])),
-      'tls.http': `optional,cert=${path.resolve('h.crt')},key=/etc/h.key`,
+      'tls.http': `optional,cert=${path.resolve('h.crt')},key=${KEY}`,
       resp: [{}, { tls: `clientAuth=require,ca=${path.resolve('../r.crt')}` }],
     },
   });
@@ -46,11 +47,11 @@ it.each(['127.0.0.1:7379,ca=r.crt', '[{ address: "127.0.0.1:7379", tls: ca=r.crt
   'reads paths in the settings file relative to that file, with the listener %s',
   (resp) => {
     const file = path.join(folder, 'q.yaml');
-    writeFileSync(file, `data: n1\nresp: ${resp}\ntls: { cert: n.crt, key: /etc/n.key, ca: ca.crt }\n`);
+    writeFileSync(file, `data: n1\nresp: ${resp}\ntls: { cert: n.crt, key: '${KEY}', ca: ca.crt }\n`);
     expect(read({}, file).settings).toMatchObject({
       data: path.join(folder, 'n1'),
       resp: [{ tls: `ca=${path.join(folder, 'r.crt')}` }],
-      tls: { cert: path.join(folder, 'n.crt'), key: '/etc/n.key' },
+      tls: { cert: path.join(folder, 'n.crt'), key: KEY },
     });
   },
 );

@@ -5,6 +5,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { DirectWriter, isBorrowed, readDirectly } from '../../../../src/adapters/tcp/streams.js';
+import { skipWithout, systemHas } from '../../../support/platforms/features.js';
 
 async function socketPair(): Promise<{ accepted: Socket; opened: Socket }> {
   const server = createServer().listen(0, '127.0.0.1');
@@ -21,7 +22,8 @@ async function socketPair(): Promise<{ accepted: Socket; opened: Socket }> {
   return { accepted, opened };
 }
 
-it('this version of Node has the handle that direct reads and writes need', async () => {
+it('this version of Node has the handle that direct reads and writes need', async (context) => {
+  skipWithout('file descriptors for sockets', context);
   const { accepted, opened } = await socketPair();
   const read = new Promise((resolve) =>
     readDirectly(accepted, (bytes) => resolve([[...bytes], isBorrowed(bytes)])),
@@ -51,12 +53,13 @@ it('all bytes come in order and before the end, although the reader pauses and t
   }
   opened.end();
   await once(accepted, 'end');
-  expect(directBytes).toBeGreaterThan(0);
+  if (systemHas('file descriptors for sockets')) expect(directBytes).toBeGreaterThan(0);
   expect(Buffer.concat(chunks).equals(sent)).toBe(true);
   expect(readWhilePaused).toBe(0);
 });
 
-it('a reset is reported, and nothing is written to a closed socket, whose number another file may have', async () => {
+it('a reset is reported, and nothing is written to a closed socket, whose number another file may have', async (context) => {
+  skipWithout('file descriptors for sockets', context);
   const { accepted, opened } = await socketPair();
   const writer = new DirectWriter(accepted);
   expect(writer.write(Uint8Array.of(1), 1)).toBe(1);

@@ -62,8 +62,10 @@ describe('certificate files', () => {
       cipher: 'aes-256-cbc',
       passphrase: 'secret',
     }) as string;
-    expect(problemsOf({ cert: '/nowhere/n.crt' })).toBe('certificate /nowhere/n.crt: file not found');
-    expect(problemsOf({ key: '/nowhere/n.key' })).toMatch(/key \/nowhere\/n\.key: file not found$/);
+    const missing = path.resolve('/nowhere/n.pem');
+    expect(problemsOf({ cert: missing })).toBe(`certificate ${missing}: file not found`);
+    const ending = `key ${missing}: file not found`;
+    expect(problemsOf({ key: missing }).slice(-ending.length)).toBe(ending);
     const key = file('other.key', other.key);
     expect(problemsOf({ key })).toBe(
       `${key} doesn't match the certificate; use the key that was created with the certificate`,
