@@ -14,6 +14,7 @@ const ALSO_ON = {
   "Linux's scheduling priorities": [],
   "Linux's build of LevelDB": [],
   "Linux's O_DSYNC": [],
+  '/proc': [],
   'GNU tar': [],
   'script(1) from util-linux': [],
 } satisfies Record<string, NodeJS.Platform[]>;

@@ -5,9 +5,12 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 
-it.each(['table', 'table-speed', 'table-steps'])(
+import { skipWithout } from '../../support/platforms/features.js';
+
+it.for(['table', 'table-speed', 'table-steps'])(
   'the child process still works with the table: %s',
-  (kind) => {
+  (kind, context) => {
+    if (kind === 'table') skipWithout('/proc', context);
     const words = ['--expose-gc', 'scripts/bench/memory/child.mjs', kind, '500'];
     const figures = JSON.parse(execFileSync(process.execPath, words, { encoding: 'utf8' })) as object;
     expect(Object.keys(figures)).not.toEqual([]);

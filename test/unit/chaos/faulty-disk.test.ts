@@ -129,7 +129,8 @@ describe('in-place writes', () => {
     expect(content()).toBe('aa......');
   });
 
-  it('fail on a full disk', async () => {
+  it('fail on a full disk', async (context) => {
+    skipWithout("Linux's O_DSYNC", context);
     file = await opened(`${data}/journal`, O_DSYNC);
     faults = { ...NO_FAULTS, freeBytes: 0 };
     await expect(write(file, 'aa', 0)).rejects.toMatchObject({ code: 'ENOSPC' });

@@ -1,10 +1,11 @@
 /** The network in a chaos run: partitions between nodes, based on each connection's source and listener. */
 import { once } from 'node:events';
 import net from 'node:net';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 
 import { callerAddress, Links, PROXY_HOST } from '../../../chaos/cluster/links.js';
 import { callFrom } from '../../../chaos/preload/own-address.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 let links: Links;
 let node: net.Server;
@@ -13,7 +14,8 @@ let port: number;
 let heard: string[];
 const callers: net.Socket[] = [];
 
-beforeEach(async () => {
+beforeEach(async (context) => {
+  skipWithout('loopback addresses other than 127.0.0.1', context);
   heard = [];
   links = new Links();
   node = net.createServer((socket) => {
@@ -23,13 +25,15 @@ beforeEach(async () => {
   node.listen(0, '127.0.0.1');
   await once(node, 'listening');
   ({ port } = node.address() as net.AddressInfo);
+  context.onTestFinished(closeAll);
   await links.add(port, 1);
 });
-afterEach(async () => {
+
+async function closeAll(): Promise<void> {
   for (const caller of callers.splice(0)) caller.destroy();
   links.close();
   await new Promise((resolve) => node.close(resolve));
-});
+}
 
 /** Connects from the node with this number, or from a client if `place` is 0. */
 function call(place: number): net.Socket {

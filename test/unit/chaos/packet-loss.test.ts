@@ -5,8 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { losePackets, whyNoPacketLoss } from '../../../chaos/cluster/packet-loss.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 it('packets are dropped only while the fault is active', async (context) => {
+  skipWithout('a Unix shell', context);
   const reason = whyNoPacketLoss();
   if (reason !== null) context.skip(`packets can't be lost here: ${reason}`);
   const server = net.createServer((socket) => socket.end('here')).listen(0, '127.0.0.1');
