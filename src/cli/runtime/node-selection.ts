@@ -14,6 +14,8 @@ import { SILENCE_MS_MAX, TRANSIENT } from './plans.js';
 
 const POLL_MS = 500;
 const CALL_MS = 15_000;
+/** How often a rejected request for one node is repeated. */
+const REJECTIONS_MAX = 3;
 const DONE = { drain: 'drained', remove: 'removed' } as const;
 
 export type LeaveAction = keyof typeof DONE;
@@ -45,8 +47,8 @@ export async function leaveAllExcept(run: CommandRun, selection: NodeSelection):
     const request = { action: 'undrain', dryRun: false, forwarded: false } as const;
     for (const { id } of returning)
       await waiter.until(() => run.call('manage', { ...request, node: id }, CALL_MS));
-    const departure = new Departure(run, action, leaving);
-    if (leaving.length > 0) await waiter.until(() => departure.step());
+    const plans = new NodePlans(run, action, leaving);
+    if (leaving.length > 0) await waiter.until(() => plans.step());
   }
   const verb = dryRun ? 'would be' : 'is';
   const nothing = cluster === 'none' ? 'there is no cluster yet' : 'all nodes are on the listed hosts';
@@ -93,9 +95,10 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
 }
 
 /** Drains or removes several nodes at the same time. */
-class Departure {
+class NodePlans {
   /** The ids of the plans that this command started or found running. */
   private readonly plans = new Set<number>();
+  private readonly rejections = new Map<NodeId, number>();
   private lastNote = '';
 
   constructor(
@@ -121,12 +124,24 @@ class Departure {
       const running = openPlan(cluster, 'remove', id) ?? openPlan(cluster, action, id);
       // The cluster rejects a new plan until an earlier one has been rolled back.
       if (running?.state === 'aborting') continue;
-      const request = { action, node: id, dryRun: false, forwarded: false };
-      const plan = running ?? (await run.call('manage', request, CALL_MS)).plan;
+      const plan = running ?? (await this.begin(id));
       if (plan !== null) this.plans.add(plan.id);
     }
     if (pending.length === 0) return true;
     this.note(cluster, pending);
+    return null;
+  }
+
+  /** Returns null if the request should be repeated. */
+  private async begin(node: NodeId): Promise<PlanInfo | null> {
+    const request = { action: this.action, node, dryRun: false, forwarded: false };
+    const response = await orFailure(this.run.call('manage', request, CALL_MS));
+    if (!QuorateError.is(response)) return response.plan;
+    // The request may have raced with one of the coordinator's own plans, or with the node being forgotten.
+    const isRejected = response.code === 'REFUSED' || response.code === 'INVALID_ARGUMENT';
+    const rejections = (this.rejections.get(node) ?? 0) + 1;
+    if (!isRejected || rejections > REJECTIONS_MAX) throw response;
+    this.rejections.set(node, rejections);
     return null;
   }
 

@@ -151,6 +151,19 @@ test.each([3, 5])(
   },
 );
 
+test('E246 if the lost volumes never return, recovering the shard completes both replacements', () => {
+  const world = new PlainWorld(1, 10, { nodes: 5 });
+  const keys = world.fill('key', 50);
+  const contents = world.contents(keys);
+  const [survivor, ...lost] = world.shard(1).replicas;
+  for (const { node } of lost) loseVolume(world, world.machineOf(node));
+  world.run(20_000);
+  const recovery = world.manage({ action: 'recover', group: 1, replica: must(survivor, 'replica').replica });
+  expect(recovery).toMatchObject({ plan: { kind: 'recover' } });
+  untilMembers(world, ...[1, 2, 3, 4, 5, 6, 7].filter((id) => !lost.some(({ node }) => node === id)));
+  expect(world.contents(keys)).toBe(contents);
+});
+
 test('E246 with repair.afterMs off, the new node waits for an operator', () => {
   const world = new PlainWorld(1, 8);
   world.set('repair.afterMs', 'off');

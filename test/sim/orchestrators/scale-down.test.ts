@@ -1,5 +1,6 @@
 /** `node drain --all-except` and `node remove --all-except`, as an orchestrator runs them around a scale-down. */
 import { expect, test } from 'vitest';
+import type { AdminRequest } from '../../../src/ports/index.js';
 import { WORLD } from '../world/loop.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
@@ -9,9 +10,10 @@ function states(world: DoctorWorld): string {
   return (world.look()?.nodes ?? []).map(({ state }) => state).join(' ');
 }
 
-test('E243 several nodes are drained and removed under load, and repeating a command changes nothing', async () => {
+test('E243 several nodes are drained and removed, and repeating a command changes nothing', async () => {
   const world = new DoctorWorld(3, 1, { nodes: 5 });
-  world.writeTo(0, 'counter');
+  const keys = world.fill('key', 100);
+  const contents = world.contents(keys);
   const dry = await world.quorate(`node drain ${THREE} --dry-run`);
   expect(dry.out).toBe('node 4 (n4:7600) would be drained\nnode 5 (n5:7600) would be drained\n');
   expect(states(world)).toBe('up up up up up');
@@ -23,7 +25,7 @@ test('E243 several nodes are drained and removed under load, and repeating a com
   expect(await world.json(`node remove ${THREE}`)).toMatchObject({ nodes: [4, 5] });
   expect(states(world)).toBe('up up up removed removed');
   expect((await world.quorate(`node remove ${THREE}`)).out).toContain('nothing to remove');
-  world.checkWriters();
+  expect(world.contents(keys)).toBe(contents);
 });
 
 test('E243 a node that is down is drained too, and the command outlasts the coordinator', async () => {
@@ -74,6 +76,32 @@ test('E244 a mistyped host or too few hosts change nothing, and a rollback puts 
   expect(await world.json(all)).toEqual({ nodes: [], undrained: [] });
   expect(await world.json(`${all} --undrain`)).toEqual({ nodes: [], undrained: [4, 5] });
   expect(states(world)).toBe('up up up up up');
+});
+
+test('E243 a request that races with another plan is repeated, and an abort by an operator ends the command', async () => {
+  const world = new DoctorWorld(2, 5, { nodes: 4 });
+  const coordinator = world.leaderOf(0);
+  const send = (request: AdminRequest): void =>
+    world.cluster.call(
+      coordinator,
+      'manage',
+      { ...request, dryRun: false, forwarded: false },
+      () => undefined,
+    );
+  let requests = 0;
+  world.beforeCall = (method) => {
+    if (method === 'cluster' && requests === 2) send({ action: 'undrain', node: 4 });
+    if (method !== 'manage') return;
+    // While node 3 is draining, the cluster can't spare node 4.
+    send({ action: ++requests === 1 ? 'drain' : 'undrain', node: 3 });
+    world.run(50);
+  };
+  const ran = await world.quorate(`node drain ${THREE}`);
+  expect(ran).toMatchObject({
+    code: 3,
+    err: expect.stringContaining('(drain node 4) was aborted') as string,
+  });
+  expect(requests).toBe(2);
 });
 
 test('without a cluster there is nothing to drain, but only if every endpoint responds', async () => {
