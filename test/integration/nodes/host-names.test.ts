@@ -1,6 +1,5 @@
 /** Servers whose host names resolve late and then change their IP address, as pods do, with TLS and a password. */
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { nodePorts, Sandbox, until, type Running } from '../../../chaos/processes/process-cluster.js';
 import { must } from '../../../src/base/index.js';
@@ -23,8 +22,8 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
     );
     renameSync(`${hostsFile}.new`, hostsFile);
   };
-  const preload = JSON.stringify(path.resolve('test/support/processes/hosts-file.cjs'));
-  const wrap = ['env', `TEST_HOSTS_FILE=${hostsFile}`, `NODE_OPTIONS=--require ${preload}`];
+  const preload = new URL('../../support/processes/hosts-file.mjs', import.meta.url).href;
+  const wrap = ['env', `TEST_HOSTS_FILE=${hostsFile}`, `NODE_OPTIONS=--import ${preload}`];
   const start = (words: string): Running => sandbox.start(`${words} --tls-ca ca.crt`.split(' '), { wrap });
   const cli = (words: string): Running =>
     start(`${words} --endpoint ${endpoints.join()} --user admin --password-file password`);

@@ -2,8 +2,8 @@
  * A preload script that resolves names under `.test` from the JSON file in `TEST_HOSTS_FILE`. The file is read for every
  * lookup, so that a test can add a name or change its address, as a container platform's DNS does.
  */
-const dns = require('node:dns');
-const { readFileSync } = require('node:fs');
+import dns from 'node:dns';
+import { readFileSync } from 'node:fs';
 
 function resolve(host) {
   if (!host.endsWith('.test')) return host;
