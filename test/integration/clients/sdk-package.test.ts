@@ -127,11 +127,12 @@ function link(project: string, name: string): void {
 async function packInFreshClone(): Promise<{ client: string; server: string }> {
   const clone = path.join(folder, 'clone');
   for (const file of [
-    ...manifestOf('.').files.filter((name) => !/^(dist\/|!)/.test(name)),
+    ...manifestOf('.').files.filter((name) => !/^(dist\/|deploy\/|!)/.test(name)),
     ...[
       'src',
       'console',
       'chaos',
+      'deploy',
       'scripts',
       'package.json',
       'package-lock.json',
