@@ -2,7 +2,7 @@
 import { ChannelCredentials, credentials, type CallCredentials, type experimental } from '@grpc/grpc-js';
 import { get } from 'node:https';
 import { isIP, type Socket } from 'node:net';
-import { connect } from 'node:tls';
+import { checkServerIdentity, connect } from 'node:tls';
 import { parseAddress, type HostPort } from '../tcp/address.js';
 import { Certificates, tlsFilesOf, watchCertificates, type TlsFiles } from './certificates.js';
 
@@ -128,6 +128,9 @@ class TlsChannelCredentials extends ChannelCredentials {
       };
       encrypted.once('error', failed);
       encrypted.once('secureConnect', () => {
+        // Node.js has already checked the host name. Bun skips that check when it encrypts an existing socket.
+        const mismatch = checkServerIdentity(host, encrypted.getPeerCertificate());
+        if (mismatch !== undefined) return void encrypted.destroy(mismatch);
         encrypted.off('error', failed);
         resolve({ socket: encrypted, secure: true });
       });
