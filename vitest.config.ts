@@ -18,9 +18,9 @@ const COMPUTING_MS_MAX = 1_200_000;
 
 // These flags apply to the worker threads, not to processes that tests start. Tests run a lot of code only a few times,
 // so fast compilation matters more than fast code. They also produce a lot of short-lived garbage.
-v8.setFlagsFromString(
-  '--always-sparkplug --max-inlined-bytecode-size-cumulative=200 --interrupt-budget=500000',
-);
+v8.setFlagsFromString('--always-sparkplug --max-inlined-bytecode-size-cumulative=200');
+// Later versions don't have this flag.
+if (process.version.startsWith('v20.')) v8.setFlagsFromString('--interrupt-budget=500000');
 v8.setFlagsFromString('--max-semi-space-size=64');
 
 /** Unit tests that use real sockets, timers or child processes, and so must not be starved of CPU time. */
