@@ -1,5 +1,5 @@
 # An image that runs `quorate`, by default as a server. It writes only to /data, so the root file system can be read-only.
-FROM node:20-bookworm-slim AS build
+FROM node:26-trixie-slim AS build
 WORKDIR /quorate
 COPY package.json package-lock.json ./
 RUN npm ci
@@ -14,7 +14,7 @@ RUN node scripts/build.mjs && npm run sbom
 # Keep only what isn't bundled. Without peerDependenciesMeta, the optional S3 package is required, so it stays.
 RUN npm pkg delete devDependencies peerDependenciesMeta && npm prune
 
-FROM node:20-bookworm-slim
+FROM node:26-trixie-slim
 ENV NODE_ENV=production QUORATE_DATA=/data
 WORKDIR /quorate
 COPY --from=build /quorate/package.json ./
@@ -25,8 +25,11 @@ COPY --from=build /quorate/dist/console dist/console
 COPY --from=build /quorate/dist/reflection dist/reflection
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
+# The licenses of the other packages are in dist/bin/LICENSES, dist/console/LICENSES and node_modules.
+COPY LICENSE ./
 RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate
-USER node
+# This is the user `node`. Kubernetes needs a number to verify that the user isn't root.
+USER 1000:1000
 VOLUME /data
 EXPOSE 7600 7650 7379 7700
 STOPSIGNAL SIGTERM

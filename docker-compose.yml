@@ -3,8 +3,9 @@
 # docs/operations/deployment.md#run-in-docker shows how to add them.
 
 x-quorate: &quorate
+  # The `token` service builds this image. No registry has it.
   image: quorate
-  build: .
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
@@ -29,6 +30,7 @@ services:
   # Writes the join token that authenticates the nodes until they have the cluster secret. It is valid for an hour.
   token:
     <<: *quorate
+    build: .
     command: [join-token, --new-cluster, --out, /data/join-token]
     volumes: ['token:/data']
     healthcheck: { disable: true }
@@ -43,12 +45,12 @@ services:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n2, QUORATE_LABEL: host=n2 }
     volumes: ['n2:/data', 'token:/token:ro']
-    ports: ['127.0.0.1:7380:7379', '127.0.0.1:7701:7700']
+    ports: ['127.0.0.1:7601:7600', '127.0.0.1:7380:7379', '127.0.0.1:7701:7700']
   n3:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n3, QUORATE_LABEL: host=n3 }
     volumes: ['n3:/data', 'token:/token:ro']
-    ports: ['127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
+    ports: ['127.0.0.1:7602:7600', '127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
 
   # Creates the cluster. If the cluster already exists, this changes nothing and exits with code 3.
   init:

@@ -1,13 +1,15 @@
 /**
  * Runs the cluster from `docker-compose.yml` as ordinary processes on local addresses. It uses the image's variables,
  * entry point, command and health check, and each service's environment and command. Images and networks aren't tested.
+ * As in Docker, the names `n1` to `n3` resolve only in the services, and not in this process, which acts as the host.
  * Support for a read-only file system is checked by tracing the files that a node opens.
  */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { spawnSync } from 'node:child_process';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 
+import { connect } from '../../../src/sdk.js';
 import { loadSettings } from '../../../src/settings/index.js';
 import {
   hasTool,
@@ -20,6 +22,10 @@ import {
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 interface Service {
+  readonly build?: string;
+  readonly image: string;
+  readonly pull_policy?: string;
+  readonly depends_on?: Readonly<Record<string, unknown>>;
   readonly command?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
   readonly ports?: readonly string[];
@@ -29,6 +35,12 @@ const HAS_STRACE = hasTool('strace');
 /** Calls that change a file system. */
 const CHANGES = 'trace=openat,open,creat,mkdir,mkdirat,rename,renameat,renameat2,unlink,unlinkat,truncate';
 const NODES = ['n1', 'n2', 'n3'] as const;
+/** A preload script that stands in for Docker's DNS server. */
+const RESOLVER = `for (const dns of [require('node:dns'), require('node:dns/promises')]) {
+  const { lookup } = dns;
+  dns.lookup = (host, ...rest) => lookup(/^n[123]$/.test(host) ? '127.0.0.1' : host, ...rest);
+}
+require('node:module').syncBuiltinESMExports();`;
 const { services } = parse(readFileSync('docker-compose.yml', 'utf8'), { merge: true }) as {
   services: Record<string, Service>;
 };
@@ -52,14 +64,15 @@ const running: Running[] = [];
 beforeAll(async () => {
   sandbox = new Sandbox();
   ports = await nodePorts(NODES.length);
+  writeFileSync(sandbox.path('resolver.cjs'), RESOLVER);
 });
 afterAll(() => sandbox.close());
 
-/** Translates addresses such as `n2:7600`, and the file in the `token` volume, to their local equivalents. */
+/** Translates the ports of addresses such as `n2:7600`, and the file in the `token` volume, to their local equivalents. */
 function here(text: string): string {
   return text
     .replace(/^\/\w+\/join-token$/, sandbox.path('join-token'))
-    .replace(/\bn([123]):7600\b/g, (_, n) => `127.0.0.1:${ports[Number(n) - 1]?.grpc}`);
+    .replace(/\bn([123]):7600\b/g, (_, n) => `n${n}:${ports[Number(n) - 1]?.grpc}`);
 }
 
 function start(
@@ -68,7 +81,7 @@ function start(
   tracer: readonly string[] = [],
 ): Running {
   const { environment = {}, command = instruction('CMD') } = services[name] ?? {};
-  const variables = { ...imageEnvironment(), ...environment, ...changes };
+  const variables = { ...imageEnvironment(), ...environment, ...changes, NODE_OPTIONS: '-r ./resolver.cjs' };
   const assignments = Object.entries(variables).map(([key, value]) => `${key}=${here(value)}`);
   return sandbox.start(command.map(here), { wrap: [...tracer, 'env', ...assignments] });
 }
@@ -89,12 +102,32 @@ it('publishes, scrapes and probes the ports that a node listens on in its contai
       },
     });
     const inside = services[name]?.ports?.map((port) => port.split(':')[2]) ?? [];
-    expect(inside).toEqual(expect.arrayContaining(['7379', '7700']));
+    expect(inside).toEqual(['7600', '7379', '7700']);
     expect(scraped).toContain(`'${name}:7700'`);
   }
   expect(instruction('HEALTHCHECK').join(' ')).toContain('127.0.0.1:7700/healthz');
-  for (const [, file = ''] of dockerfile.matchAll(/^COPY (?!--from)(.*) \S+$/gm))
-    for (const name of file.split(' ')) expect(existsSync(name), name).toBe(true);
+  const published = Object.values(services).flatMap((service) => service.ports ?? []);
+  const outside = published.map((port) => /^127\.0\.0\.1:(\d+):/.exec(port)?.[1]);
+  expect(outside).not.toContain(undefined);
+  expect(new Set(outside).size).toBe(published.length);
+});
+
+it('builds the image in one service, which the others wait for instead of pulling the image', () => {
+  const users = Object.entries(services).filter(([, { image }]) => image === services['token']?.image);
+  expect(users.filter(([, { build }]) => build !== undefined).map(([name]) => name)).toEqual(['token']);
+  const waitsForBuild = (name: string): boolean =>
+    name === 'token' || Object.keys(services[name]?.depends_on ?? {}).some(waitsForBuild);
+  for (const [name, service] of users)
+    expect([name, service.pull_policy, waitsForBuild(name)]).toEqual([name, 'never', true]);
+});
+
+it('copies only files that exist and that .dockerignore allows, including the license', () => {
+  const copied = [...dockerfile.matchAll(/^COPY (?!--from)(.*) \S+$/gm)].flatMap(([, names = '']) =>
+    names.split(' '),
+  );
+  const allowed = readFileSync('.dockerignore', 'utf8').split('\n');
+  expect(copied.filter((name) => !existsSync(name) || !allowed.includes(`!${name}`))).toEqual([]);
+  expect(dockerfile.slice(dockerfile.lastIndexOf('\nFROM '))).toMatch(/^COPY LICENSE /m);
 });
 
 it('is accepted by docker-compose, which needs no container engine to check it', (context) => {
@@ -107,7 +140,7 @@ it('is accepted by docker-compose, which needs no container engine to check it',
   expect(understood.services['n2']?.environment).toEqual(services['n2']?.environment);
 });
 
-it('forms a cluster with one init, serves, passes health checks, and shuts down on request', async () => {
+it('forms a cluster with one init, serves clients on the host, passes health checks, and shuts down on request', async () => {
   expect(await start('token').ended).toMatchObject({ code: 0 });
   for (const [i, name] of NODES.entries()) {
     const { grpc, peer, resp, http } = ports[i] as Ports;
@@ -115,7 +148,6 @@ it('forms a cluster with one init, serves, passes health checks, and shuts down 
     const addresses = Object.entries(own).map(([key, port]) => [key, `127.0.0.1:${port}`]);
     const changes = {
       ...(Object.fromEntries(addresses) as Record<string, string>),
-      QUORATE_ADVERTISE_HOST: '127.0.0.1',
       QUORATE_DATA: sandbox.path(name),
     };
     // The tracer is the child, so that a signal hits the node.
@@ -134,6 +166,13 @@ it('forms a cluster with one init, serves, passes health checks, and shuts down 
   for (const client of clients) {
     expect(String(await client.call('GET', 'k'))).toBe('v');
     client.close();
+  }
+  // The SDK can't reach the addresses that the nodes advertise, so it must work through any published port.
+  for (const { grpc } of ports) {
+    const cache = await connect(`quorate://127.0.0.1:${grpc}?deadline=90s`);
+    await cache.set('port', grpc);
+    expect(await cache.getMany(['k', 'port'])).toEqual(['v', grpc]);
+    await cache.close();
   }
   const ended = await Promise.all(running.map((node) => node.kill('SIGTERM')));
   expect(ended.map(({ code }) => code)).toEqual([0, 0, 0]);
