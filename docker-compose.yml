@@ -52,10 +52,10 @@ services:
     volumes: ['n3:/data', 'token:/token:ro']
     ports: ['127.0.0.1:7602:7600', '127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
 
-  # Creates the cluster. If the cluster already exists, this changes nothing and exits with code 3.
+  # Creates the cluster. If the cluster already exists, this changes nothing.
   init:
     <<: *quorate
-    command: [init, --endpoint, 'n1:7600', --replicas, '3', --wait, 60s]
+    command: [init, --endpoint, 'n1:7600,n2:7600,n3:7600', --nodes, '3', --if-needed, --wait, 60s]
     healthcheck: { disable: true }
     restart: 'no'
     depends_on:

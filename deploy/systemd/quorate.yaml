@@ -6,8 +6,8 @@ data: /var/lib/quorate
 
 # This machine's address. The node also listens on ports 7379 (Redis), 7650 (other nodes) and 7700 (HTTP).
 grpc: 10.0.0.1:7600
-# The cluster's nodes. This list can be the same on every machine.
-join: [10.0.0.1:7600, 10.0.0.2:7600, 10.0.0.3:7600]
+# The other machines.
+join: [10.0.0.2:7600, 10.0.0.3:7600]
 # One process for each CPU core. Each process has its own ports too, from 17600.
 processes: auto
 # label: zone=a

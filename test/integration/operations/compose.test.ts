@@ -160,7 +160,8 @@ it('forms a cluster with one init, serves clients on the host, passes health che
   };
   await until(() => ports.every(isHealthy), 'all nodes are healthy');
   expect(await start('init').ended).toMatchObject({ code: 0 });
-  expect(await start('init').ended).toMatchObject({ code: 3 });
+  // Every later `docker compose up` runs these two services again.
+  for (const name of ['token', 'init']) expect(await start(name).ended).toMatchObject({ code: 0 });
   const clients = await Promise.all(ports.map(({ resp }) => RespClient.connect(`127.0.0.1:${resp}`)));
   await until(async () => (await clients[0]?.call('SET', 'k', 'v')) === 'OK', 'it serves');
   for (const client of clients) {
