@@ -54,7 +54,10 @@ export class RequestReader {
   start(onData: (bytes: Buffer) => void): void {
     const { stream } = this;
     stream.removeAllListeners('data');
-    const buffered = stream.read() as Buffer | null;
+    let buffered = stream.read() as Buffer | null;
+    // Since Node.js 26, `read` returns only the first buffered chunk.
+    while (buffered !== null && stream.readableLength > 0)
+      buffered = Buffer.concat([buffered, stream.read() as Buffer]);
     const push = stream.push.bind(stream);
     // Node.js stops renewing the stream's window when `push` returns false, until `_read` is called.
     stream.push = (bytes: Buffer | null): boolean => {

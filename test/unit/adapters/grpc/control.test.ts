@@ -689,6 +689,8 @@ describe('control over gRPC', () => {
     const address = await listen(handler);
     expect((await call(address, 'status', {})).failure).toBeNull();
     await closers.pop()?.();
+    // The client may send one more call on the old connection before it notices that the connection has closed.
+    expect((await call(address, 'status', {})).failure?.code).toMatch(/^(UNAVAILABLE|OUTCOME_UNKNOWN)$/);
     expect((await call(address, 'status', {})).failure?.code).toBe('UNAVAILABLE');
     await listen(handler, address);
     await expect.poll(async () => (await call(address, 'status', {})).failure, { timeout: 5_000 }).toBeNull();

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import http2 from 'node:http2';
 import net from 'node:net';
+import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Server, ServerCredentials, ServerInterceptingCall, type ServerInterceptor } from '@grpc/grpc-js';
 import { expect, it, onTestFinished } from 'vitest';
@@ -55,6 +56,15 @@ it('streams reach us before grpc-js, and their bytes bypass it with flow control
   reader.setPaused(false);
   await once(stream, 'end');
   expect([receivedBytes, stream.headersSent]).toEqual([1_000_000, false]);
+});
+
+it('all chunks that arrived before the reader started are delivered, in order', () => {
+  const stream = new Readable({ read: () => undefined });
+  for (const chunk of ['a', 'b', 'c']) stream.push(chunk);
+  let received = '';
+  new RequestReader(stream as http2.ServerHttp2Stream).start((bytes) => (received += bytes.toString()));
+  stream.push(Buffer.from('d'));
+  expect(received).toBe('abcd');
 });
 
 it('many large headers cause a full garbage collection', async () => {
