@@ -25,7 +25,7 @@ COPY --from=build /quorate/dist/console dist/console
 COPY --from=build /quorate/dist/reflection dist/reflection
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
-# The licenses of the other packages are in dist/bin/LICENSES, dist/console/LICENSES and node_modules.
+# The licenses of the other packages are in dist/*/LICENSES and node_modules.
 COPY LICENSE ./
 RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate
 # This is the user `node`. Kubernetes needs a number to verify that the user isn't root.

@@ -19,6 +19,8 @@ import { TestAuthority } from '../../support/certificates.js';
 const UNIT = 'deploy/systemd/quorate.service';
 /** On a scale from 0 to 100. An unprotected service has about 96. */
 const EXPOSURE_MAX = 20;
+/** Allowed calls that are traced anyway, for their address families. */
+const TRACED_CALLS = ['socket', 'socketpair'];
 const unit = readFileSync(UNIT, 'utf8');
 const sample = parse(readFileSync('deploy/systemd/quorate.yaml', 'utf8')) as Record<string, unknown>;
 const sandbox = new Sandbox();
@@ -94,8 +96,16 @@ it('runs the sample settings with only the system calls and address families tha
     writeFileSync(sandbox.path('etc', name), text, { mode: 0o640 });
 
   const [, ...words] = wordsOf('ExecStart').map((word) => word.replace('/etc/quorate', sandbox.path('etc')));
+  const [listed = [], denied = []] = linesOf('SystemCallFilter').map((names) =>
+    callsIn(names.map((name) => name.replace('~', ''))),
+  );
+  const allowed = listed.filter((name) => !name.startsWith('@') && !denied.includes(name));
+  expect(allowed).toEqual(expect.arrayContaining(TRACED_CALLS));
+  // Tracing every call would slow the server down a lot. A `?` lets strace ignore calls of other architectures.
+  const ignored = allowed.filter((name) => !TRACED_CALLS.includes(name)).map((name) => `?${name}`);
   // The tracer is the child, so that a signal hits the server.
-  const server = sandbox.start(words, { wrap: ['strace', '-D', '-f', '-qq', '-o', sandbox.path('calls')] });
+  const tracer = ['strace', '-D', '-f', '-qq', '--seccomp-bpf', '-e', `trace=!${ignored.join()}`];
+  const server = sandbox.start(words, { wrap: [...tracer, '-o', sandbox.path('calls')] });
   await server.untilPrinted('all processes are listening');
   const login = ['--tls-ca', 'etc/ca.crt', '--user', 'admin', '--password-file', 'etc/admin.password'];
   const init = ['init', '--endpoint', `127.0.0.1:${grpc}`, '--replicas', '1', '--wait', '90s'];
@@ -108,11 +118,7 @@ it('runs the sample settings with only the system calls and address families tha
 
   const trace = readFileSync(sandbox.path('calls'), 'utf8');
   const calls = new Set(Array.from(trace.matchAll(/^\d+ +(\w+)\(/gm), ([, name = '']) => name));
-  expect([...calls]).toEqual(expect.arrayContaining(['fdatasync', 'setsid', 'socket']));
-  const [allowed = [], denied = []] = linesOf('SystemCallFilter').map((names) =>
-    callsIn(names.map((name) => name.replace('~', ''))),
-  );
-  expect([...calls].filter((name) => !allowed.includes(name) || denied.includes(name))).toEqual([]);
+  expect([...calls].sort()).toEqual(TRACED_CALLS);
   const families = new Set(trace.match(/(?<=\bsocket(?:pair)?\()\w+/g));
   expect(wordsOf('RestrictAddressFamilies')).toEqual(expect.arrayContaining([...families]));
 });
