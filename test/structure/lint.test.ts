@@ -5,6 +5,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 
+import { skipWithout } from '../support/platforms/features.js';
+
 const CONFIG = '.oxlintrc.json';
 
 const VIOLATIONS: Readonly<Record<string, string>> = {
@@ -42,6 +44,8 @@ const VIOLATIONS: Readonly<Record<string, string>> = {
   'triple-slash-reference': '/// <reference path="./eqeqeq.ts" />\nexport {};',
 };
 
+const TYPE_AWARE = ['no-floating-promises', 'no-misused-promises', 'switch-exhaustiveness-check'];
+
 let report = '';
 
 beforeAll(() => {
@@ -62,7 +66,8 @@ beforeAll(() => {
   rmSync(tree, { recursive: true });
 });
 
-it.each(Object.keys(VIOLATIONS))('the linter enforces %s', (rule) => {
+it.for(Object.keys(VIOLATIONS))('the linter enforces %s', (rule, context) => {
+  if (TYPE_AWARE.includes(rule)) skipWithout('a type-aware linter that is known to work', context);
   expect(report).toMatch(new RegExp(`/${rule}\\.ts:.*\\[Error/\\w+\\(${rule}\\)\\]`));
 });
 

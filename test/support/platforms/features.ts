@@ -14,6 +14,8 @@ const ALSO_ON = {
   "Linux's scheduling priorities": [],
   "Linux's build of LevelDB": [],
   "Linux's O_DSYNC": [],
+  // Under Wine, the Windows build of tsgolint reports no violations. It hasn't been tried on Windows itself.
+  'a type-aware linter that is known to work': ['darwin'],
   '/proc': [],
   'GNU tar': [],
   'script(1) from util-linux': [],
