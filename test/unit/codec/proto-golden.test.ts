@@ -1,8 +1,8 @@
 /**
  * Goal: a field number or type in the protos never changes its meaning. Method: every field and enum value must match
- * test/golden/proto-v1.json. New ones may be added under numbers that were never used.
+ * test/golden/proto-v1.json. A new one needs a number that was never used, and a line in that file.
  */
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';
 import { protoFolders } from '../../../src/adapters/grpc/reflection.js';
@@ -57,13 +57,18 @@ function nameOf({ type }: { readonly type: object }): string {
   return (type as Descriptor).name;
 }
 
+it('the golden file covers every proto file', () => {
+  const files = readdirSync('proto/quorate', { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.proto'))
+    .map((name) => `quorate/${name.replaceAll('\\', '/')}`);
+  expect(Object.keys(golden).sort()).toEqual(files.sort());
+});
+
 describe.each(Object.keys(golden))('%s', (file) => {
   const facts = factsOf(file);
 
   it('has the fields and values of the golden file', () => {
-    const pinned = golden[file] ?? {};
-    expect(Object.fromEntries(Object.keys(pinned).map((name) => [name, facts[name]]))).toEqual(pinned);
-    expect(Object.keys(pinned).length).toBeGreaterThan(50);
+    expect(facts).toEqual(golden[file]);
   });
 
   it('gives every field of a message its own number', () => {
