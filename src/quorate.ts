@@ -7,7 +7,6 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
-import * as platform from './adapters/platform/index.js';
 import type { Certificates } from './adapters/index.js';
 import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
@@ -61,9 +60,11 @@ async function readPage(address: string, page: string): Promise<string | null> {
   }
 }
 
+const loadPlatform = () => import('./adapters/platform/index.js');
+
 /** The contexts file, in the user's configuration directory by default. */
-function contextsFile(): string | null {
-  const folder = platform.userConfigFolder();
+async function findContextsFile(): Promise<string | null> {
+  const folder = (await loadPlatform()).userConfigFolder();
   return process.env['QUORATE_CONTEXTS'] || (folder && path.join(folder, 'quorate', 'contexts.json'));
 }
 
@@ -88,7 +89,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   },
   connect: async (options, cluster) =>
     (await import('./sdk.js')).connect(cluster === 'other' ? options : { ...sdkOptions, ...options }),
-  contextsFile: contextsFile(),
+  findContextsFile,
   defaultEndpoints,
   print: (line) => void process.stdout.write(`${line}\n`),
   write: (data) =>
@@ -107,6 +108,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   },
   runServer: async (request) => {
     // Do this first, because just loading the server uses a lot of CPU.
+    const platform = await loadPlatform();
     platform.lowerPriorityWhileStarting();
     platform.lowerHelperPriority();
     return (await import('./roots/server.js')).runServer(request);
@@ -120,7 +122,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     const harness = (await import(new URL('../chaos/harness.js', import.meta.url).href)) as ChaosHarness;
     return harness.runChaosCommand(request, fileURLToPath(import.meta.url), sdkOptions);
   },
-  platform,
+  loadPlatform,
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });
 process.exit(exitCode);

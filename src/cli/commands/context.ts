@@ -26,8 +26,9 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export function define(context: Command, { deps }: CommandSetup): void {
   context.addHelpText('after', HELP);
-  const file = (): string => {
-    if (deps.contextsFile !== null) return deps.contextsFile;
+  const findFile = async (): Promise<string> => {
+    const file = await deps.findContextsFile();
+    if (file !== null) return file;
     throw new QuorateError('REFUSED', "can't store contexts because this user has no home directory", {
       next: 'set the environment variable QUORATE_CONTEXTS to a file path',
     });
@@ -53,7 +54,8 @@ export function define(context: Command, { deps }: CommandSetup): void {
       async (name: string, options: TlsOptions & LoginFlags & { readonly endpoint: readonly string[] }) => {
         const files = tlsFilesOf(options);
         if (files !== null) await deps.useTls(files);
-        const known = readContexts(file());
+        const file = await findFile();
+        const known = readContexts(file);
         const { user, passwordFile, tokenFile } = options;
         const login = { user, ...withAbsolutePaths({ passwordFile, tokenFile }) };
         const added = {
@@ -62,7 +64,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
           tls: files && withAbsolutePaths(files),
           login,
         };
-        writeContexts(file(), { current: name, contexts: { ...known.contexts, [name]: added } });
+        writeContexts(file, { current: name, contexts: { ...known.contexts, [name]: added } });
         deps.print(`${name} is the current context`);
       },
     );
@@ -70,28 +72,31 @@ export function define(context: Command, { deps }: CommandSetup): void {
   withExamples(context.command('use').description('switch to another context'), 'quorate context use test')
     .argument('<NAME>', 'name of the context')
     .addHelpText('after', `\n${EXIT_HELP}`)
-    .action((name: string) => {
-      const known = readContexts(file());
+    .action(async (name: string) => {
+      const file = await findFile();
+      const known = readContexts(file);
       contextNamed(known, name);
-      writeContexts(file(), { ...known, current: name });
+      writeContexts(file, { ...known, current: name });
       deps.print(`${name} is the current context`);
     });
 
   withExamples(context.command('remove').description('remove a context'), 'quorate context remove test')
     .argument('<NAME>', 'name of the context')
     .addHelpText('after', `\n${EXIT_HELP}`)
-    .action((name: string) => {
-      const { current, contexts } = readContexts(file());
+    .action(async (name: string) => {
+      const file = await findFile();
+      const { current, contexts } = readContexts(file);
       contextNamed({ current, contexts }, name);
       const others = Object.fromEntries(Object.entries(contexts).filter(([other]) => other !== name));
-      writeContexts(file(), { current: current === name ? '' : current, contexts: others });
+      writeContexts(file, { current: current === name ? '' : current, contexts: others });
     });
 
   withExamples(context.command('list').description('show all contexts'), 'quorate context list')
     .option('--json', 'print as JSON')
     .addHelpText('after', `\n${EXIT_HELP}`)
-    .action(({ json }: { readonly json?: boolean }) => {
-      const known = readContexts(file());
+    .action(async ({ json }: { readonly json?: boolean }) => {
+      const file = await findFile();
+      const known = readContexts(file);
       if (json === true) deps.print(JSON.stringify(known, null, 2));
       else describe(known).forEach((line) => deps.print(line));
     });

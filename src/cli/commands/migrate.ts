@@ -108,7 +108,11 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
     if (flags.follow === true && 'address' in source)
       return printFollowed(
         run,
-        await followRedis(run, { ...options, source, stateFileOf: stateFileOf(run, flags) }, onProgress),
+        await followRedis(
+          run,
+          { ...options, source, stateFileOf: await stateFileOf(run, flags) },
+          onProgress,
+        ),
       );
     const result = await importKeys(run, options, onProgress);
     const line = `imported ${keysText(result)} from ${result.source} in ${durationText(result.durationMs)}`;
@@ -294,16 +298,17 @@ export function defineFollow(command: Command, { cluster }: CommandSetup): void 
 async function runFollow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
   const options = {
     ...flags,
-    stateFileOf: stateFileOf(run, flags),
+    stateFileOf: await stateFileOf(run, flags),
     connectToSource: () => connectToSource(run, name, flags),
   };
   return printFollowed(run, await followCluster(run, options, progressPrinter(run.deps)));
 }
 
-function stateFileOf(
-  { deps: { contextsFile } }: CommandRun,
+async function stateFileOf(
+  { deps }: CommandRun,
   { stateFile }: SourceOptions,
-): (clusterId: string) => string | null {
+): Promise<(clusterId: string) => string | null> {
+  const contextsFile = await deps.findContextsFile();
   return (clusterId) =>
     stateFile ?? (contextsFile && path.join(path.dirname(contextsFile), 'followers', `${clusterId}.json`));
 }
@@ -324,7 +329,7 @@ function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult
 }
 
 async function connectToSource(run: CommandRun, name: string, flags: FollowFlags): Promise<CacheClient> {
-  const { contextsFile } = run.deps;
+  const contextsFile = await run.deps.findContextsFile();
   const isNamed = contextsFile !== null && !name.split(',').every(isAddress);
   const context = isNamed ? contextNamed(readContexts(contextsFile), name) : null;
   const tls = sourceTlsOf(flags) ?? context?.tls ?? null;

@@ -32,7 +32,7 @@ export interface CliDeps {
    */
   connect(options: ConnectOptions, cluster?: 'other'): Promise<CacheClient>;
   /** The file that stores this user's contexts, or null if there is nowhere to store them. */
-  readonly contextsFile: string | null;
+  findContextsFile(): Promise<string | null>;
   /** The gRPC addresses to try if the user specifies none. */
   defaultEndpoints(): Promise<readonly string[]>;
   /** Writes a line to standard output. */
@@ -65,7 +65,7 @@ export interface CliDeps {
   runChaos(request: ChaosRequest): Promise<ChaosOutcome>;
   /** Command and leading arguments that run this program again. */
   readonly self: readonly [string, ...string[]];
-  readonly platform: Platform;
+  loadPlatform(): Promise<Platform>;
 }
 
 /** What `quorate dev` needs from the operating system. adapters/platform/processes.ts describes each member. */

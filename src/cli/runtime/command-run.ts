@@ -181,7 +181,8 @@ export async function runOnCluster(
 
 /** Applies the selected context, if there is one. Options take precedence over the context. */
 async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps> {
-  const { contextsFile: file, control } = deps;
+  const { control } = deps;
+  const file = await deps.findContextsFile();
   const known = file === null ? null : readContexts(file);
   const name = known === null ? '' : chooseContext(known, options.context, options.endpoint);
   const context = known === null || name === '' ? null : contextNamed(known, name);

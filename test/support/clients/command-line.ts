@@ -41,8 +41,8 @@ export async function runCommand(
   const code = await runCommandLine([...words], {
     readVersion: () => Promise.resolve('1'),
     control,
-    contextsFile: null,
-    platform,
+    findContextsFile: () => Promise.resolve(null),
+    loadPlatform: () => Promise.resolve(platform),
     useTls: () => Promise.reject(new Error('not supported by this fake')),
     useLogin: () => Promise.reject(new Error('not supported by this fake')),
     defaultEndpoints: () => Promise.resolve(['127.0.0.1:7600']),

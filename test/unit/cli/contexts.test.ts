@@ -35,7 +35,7 @@ async function run(line: string, gone: readonly string[] = []): Promise<RanComma
     cluster,
     {},
     {
-      contextsFile: path.join(folder, 'some', 'contexts.json'),
+      findContextsFile: () => Promise.resolve(path.join(folder, 'some', 'contexts.json')),
       useTls: (files) => Promise.resolve(void tls.push(files)),
     },
   );

@@ -17,7 +17,11 @@ import type { PlannedNode } from './plan.js';
 const STOP_MS_MAX = 40_000;
 
 /** How to run this program again. */
-type Launcher = Pick<CliDeps, 'self' | 'platform'>;
+/** What is needed to start this program again as a child process. */
+export interface Launcher {
+  readonly self: CliDeps['self'];
+  readonly platform: Platform;
+}
 
 export interface Ending {
   readonly code: number | null;

@@ -25,6 +25,7 @@ import {
   restartCommand,
   signalServers,
   stopServers,
+  type Launcher,
 } from './children.js';
 import {
   findRunning,
@@ -66,7 +67,8 @@ export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promi
     deps.printError(`  next: ${prepared.next}`);
     return prepared.exitCode;
   }
-  return new LocalCluster(options, prepared.shape, prepared.nodes, deps).run();
+  const platform = await deps.loadPlatform();
+  return new LocalCluster(options, prepared.shape, prepared.nodes, { ...deps, platform }).run();
 }
 
 type Prepared =
@@ -124,7 +126,7 @@ class LocalCluster {
     private readonly options: DevOptions,
     private readonly shape: ClusterShape,
     private readonly nodes: readonly PlannedNode[],
-    private readonly deps: CliDeps,
+    private readonly deps: CliDeps & Launcher,
   ) {}
 
   async run(): Promise<number> {
