@@ -1,6 +1,6 @@
 /**
  * A server process in a chaos run: the released program, with fault injection for its disk and clock
- * (docs/decisions/0020-hurting-a-shipped-server.md). Its position (`place`) in the run is fixed, but its id changes if
+ * (docs/decisions/0020-fault-injection.md). Its position (`place`) in the run is fixed, but its id changes if
  * it has to start over with an empty directory.
  */
 import { rmSync } from 'node:fs';

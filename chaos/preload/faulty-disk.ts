@@ -1,5 +1,5 @@
 /**
- * Injects disk faults into a server (docs/decisions/0020-hurting-a-shipped-server.md). It makes the disk slow or full
+ * Injects disk faults into a server (docs/decisions/0020-fault-injection.md). It makes the disk slow or full
  * as the harness requests, and records what would survive a power cut. It intercepts `node:fs` calls for files in the
  * data directory, and classic-level's batches. The faults are looked up on every write, because they change while the
  * server runs.

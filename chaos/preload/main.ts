@@ -1,6 +1,6 @@
 /**
  * The module that the harness preloads into each server (`node --import`). It intercepts the process's disk and wall
- * clock and injects the faults that the harness requests (docs/decisions/0020-hurting-a-shipped-server.md). The
+ * clock and injects the faults that the harness requests (docs/decisions/0020-fault-injection.md). The
  * server's own code isn't aware of it.
  */
 import fs from 'node:fs';

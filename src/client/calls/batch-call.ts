@@ -1,5 +1,5 @@
 /**
- * A batch call, such as `getMany` (docs/decisions/0033-what-a-client-sends.md). Items are passed to the dispatcher only
+ * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). Items are passed to the dispatcher only
  * as earlier items complete, so a million items neither stall the event loop nor fill the heap. Each shard has its own
  * share of the window, so an unavailable shard doesn't delay the others.
  *

@@ -424,7 +424,7 @@ function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
 // ---- relay frames -----------------------------------------------------------------------------------------------
 //
 // These frames relay commands and their results through a third node when two nodes can't reach each other directly
-// (docs/decisions/0023-around-a-broken-connection.md).
+// (docs/decisions/0023-relaying.md).
 //
 //   relayed       u8 version | u8 10 | u32 from | u32 to | u32 batch | u32 length | request or response
 //   undelivered   u8 version | u8 11 | u32 to | u32 batch

@@ -355,7 +355,7 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 /**
  * Returns null if the order's ids and versions are plausible next values for the group. Accepting a far higher number
  * would use up all the numbers in between. A recovery skips some numbers, but no more than nodes accept from each other
- * (docs/decisions/0035-terms-that-leap.md).
+ * (docs/decisions/0035-term-jumps.md).
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

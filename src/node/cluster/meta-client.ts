@@ -223,7 +223,7 @@ function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): 
 // ---- duplicate instance -----------------------------------------------------------------------------------------
 //
 // When a node appears to restart, checks whether its previous process is still running
-// (docs/decisions/0017-who-is-refused.md).
+// (docs/decisions/0017-rejected-nodes.md).
 //
 // A data directory that was copied while the node was running starts with the same boot number as a real restart. The
 // only difference is that in a real restart, the previous process has exited. The meta group's leader therefore calls

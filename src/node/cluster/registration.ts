@@ -3,7 +3,7 @@
  * retries until the meta group's state has them.
  *
  * Only the meta group decides whether this node may keep running. When a peer rejects a link, this node doesn't take
- * the peer's word for it, and checks with the meta group (docs/decisions/0017-who-is-refused.md).
+ * the peer's word for it, and checks with the meta group (docs/decisions/0017-rejected-nodes.md).
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
