@@ -34,7 +34,10 @@ const CUSTOM_KINDS = {
 interface Item {
   readonly metadata: { name: string; uid: string; generation: number; labels: Record<string, string> };
   readonly data?: Record<string, string>;
-  readonly spec: { replicas?: number; containers?: { args: string[] }[] };
+  readonly spec: {
+    replicas?: number;
+    containers?: { image: string; args: string[]; env: { name: string; value?: string }[] }[];
+  };
   readonly status: {
     phase?: string;
     disruptionsAllowed?: number;
@@ -75,16 +78,20 @@ const setStatus = (pod: Item, status: object) =>
 /** Waits for a hook's pod and reports that it succeeded. Returns what it saw while Helm was waiting for the hook. */
 async function finishHook(
   component: string,
-): Promise<{ replicas: number | undefined; hostsKept: number | undefined }> {
+): Promise<{ replicas: number | undefined; hostsKept: number | undefined; hostsAsked: number | undefined }> {
   let pod: Item | undefined;
   await until(async () => {
     pod = (await list('pods', component)).find(({ status }) => status.phase === 'Pending');
     return pod !== undefined;
   }, `the ${component} hook has a pod`);
-  const args = pod?.spec.containers?.[0]?.args ?? [];
+  const { args = [], env = [] } = pod?.spec.containers?.[0] ?? {};
   const { replicas } = (await get(STATEFUL_SET)).spec;
   await setStatus(pod as Item, { phase: 'Succeeded' });
-  return { replicas, hostsKept: args[args.indexOf('--all-except') + 1]?.split(',').length };
+  return {
+    replicas,
+    hostsKept: args[args.indexOf('--all-except') + 1]?.split(',').length,
+    hostsAsked: env.find(({ name }) => name === 'QUORATE_ENDPOINTS')?.value?.split(',').length,
+  };
 }
 
 /** Identifies the pod template that the controller is rolling out. */
@@ -140,7 +147,7 @@ it('installs with the default values, and Kubernetes admits its pods', async () 
 it('scales up without a drain, a restart or new Secrets', async () => {
   const before = [await podRevision(), await secrets()];
   const [, removal] = await Promise.all([succeeds(upgrade({ nodes: 5 })), finishHook('remove')]);
-  expect(removal).toEqual({ replicas: 5, hostsKept: 5 });
+  expect(removal).toEqual({ replicas: 5, hostsKept: 5, hostsAsked: 5 });
   await untilPods(5);
   expect([await podRevision(), await secrets()]).toEqual(before);
 });
@@ -176,16 +183,17 @@ it.each([
 });
 
 it.each([
-  ['an upgrade', 4, () => upgrade({ nodes: 4 })],
-  ['a rollback', 3, () => run(['rollback', 'quorate', '1'])],
+  ['an upgrade', 4, 5, () => upgrade({ nodes: 4 })],
+  // A rollback's hooks were rendered with its target revision.
+  ['a rollback', 3, 3, () => run(['rollback', 'quorate', '1'])],
 ])(
   'drains before %s lowers the number of pods, and removes the nodes afterward',
-  async (_, nodes, command) => {
+  async (_, nodes, hostsAsked, command) => {
     const hooks = async () => [await finishHook('drain'), await finishHook('remove')];
     const [, seen] = await Promise.all([succeeds(command()), hooks()]);
     expect(seen).toEqual([
-      { replicas: nodes + 1, hostsKept: nodes },
-      { replicas: nodes, hostsKept: nodes },
+      { replicas: nodes + 1, hostsKept: nodes, hostsAsked },
+      { replicas: nodes, hostsKept: nodes, hostsAsked: nodes },
     ]);
     await untilPods(nodes);
   },
@@ -210,6 +218,19 @@ it.each([
   await succeeds(run(['install', release, CHART], values));
   await untilPods(nodes, 'node', release);
   await untilPods(1, 'init', release);
+});
+
+it('gives a deleted pod the new template while an update is stalled because no pod is ready', async () => {
+  const pods = () => list('pods', 'node', 'stalled');
+  const images = async () => (await pods()).map(({ spec }) => spec.containers?.[0]?.image).join();
+  const values = (tag: string) => ({ insecure: true, scaleDownHooks: false, image: { tag } });
+  await succeeds(run(['install', 'stalled', CHART], values('wrong')));
+  await untilPods(3, 'node', 'stalled');
+  await succeeds(run(['upgrade', 'stalled', CHART], values('right')));
+  await expect.poll(images).toBe('quorate:wrong,quorate:wrong,quorate:right');
+  // A pod without a host is deleted immediately.
+  await api.call('DELETE', `${CORE}/pods/stalled-quorate-0`);
+  await expect.poll(images).toBe('quorate:right,quorate:wrong,quorate:right');
 });
 
 it('would notice a pod that violates the restricted standard', async () => {

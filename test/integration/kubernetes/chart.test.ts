@@ -21,6 +21,7 @@ import {
 
 interface Pod {
   readonly spec: {
+    readonly shareProcessNamespace?: boolean;
     readonly containers: { env: { name: string; value?: string }[] }[];
     readonly volumes: { secret?: { items: { key: string }[] } }[];
   };
@@ -75,6 +76,7 @@ it.each([
   [{ auth: { users: [{ name: 'admin', passwordSecret: { name: 'a', key: 'b' } }] } }, "can't define admin"],
   [{ settings: { single: true } }, 'manages the setting single'],
   [{ settings: { 'shutdown.waitForQuorum': false } }, 'manages the setting shutdown.waitForQuorum'],
+  [{ podLabels: { 'app.kubernetes.io/component': 'node' } }, 'remove it from podLabels'],
   [{ resources: { limits: null } }, 'set resources.limits.memory'],
   [{ monitoring: { prometheusRule: { enabled: true } } }, 'also set monitoring.serviceMonitor.enabled'],
   [{ backup: { enabled: true } }, 'exactly one target'],
@@ -130,6 +132,12 @@ it("mounts the nodes' key only in nodes, and doesn't give backups the admin pass
     'backup-password',
     'backup.key',
   ]);
+});
+
+it('never runs quorate as process 1, which ignores signals that it has no handler for', async () => {
+  const ofKind = await render({});
+  const pods = [...ofKind('StatefulSet'), ...ofKind('Job')].map(({ spec }) => spec.template);
+  expect(pods.map(({ spec }) => spec.shareProcessNamespace)).toEqual([true, true, true, true]);
 });
 
 it("has every alert, and each one reads only this release's metrics", async ({ skip }) => {

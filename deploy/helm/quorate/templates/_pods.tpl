@@ -14,6 +14,8 @@ annotations: {{- toYaml . | nindent 2 }}
 automountServiceAccountToken: false
 {{- /* Service links would define variables such as QUORATE_PORT, which look like settings. */}}
 enableServiceLinks: false
+{{- /* As process 1, `quorate` would ignore a SIGTERM that it has no handler for yet, and use up the grace period. */}}
+shareProcessNamespace: true
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
@@ -85,7 +87,8 @@ securityContext:
 
 {{/*
 The pod of a Job that runs `steps` one after another as the admin user. Each step has a `name`, the `args` of a
-`quorate` command, and optionally a `passwordSecret` for QUORATE_NEW_PASSWORD.
+`quorate` command, and optionally a `passwordSecret` for QUORATE_NEW_PASSWORD. The commands connect to the first
+`podCount` pods, which defaults to `nodes`.
 */}}
 {{- define "quorate.adminPod" -}}
 metadata: {{- include "quorate.podMetadata" . | nindent 2 }}
@@ -100,7 +103,7 @@ spec:
       {{- include "quorate.container" $.root | nindent 6 }}
       args: {{ toJson .args }}
       env:
-        {{- include "quorate.cliEnv" (dict "root" $.root "count" $.root.Values.nodes "user" "admin") | nindent 8 }}
+        {{- include "quorate.cliEnv" (dict "root" $.root "count" ($.podCount | default $.root.Values.nodes) "user" "admin") | nindent 8 }}
         {{- with .passwordSecret }}
         - name: QUORATE_NEW_PASSWORD
           valueFrom: { secretKeyRef: {{ toJson . }} }

@@ -17,7 +17,9 @@ the hooks that were stored with its target revision, which can't know how many p
 {{- $flags := list "--all-except" $remaining "--yes" "--timeout" "60m" }}
 {{- $drain := dict "name" "drain" "args" (concat (list "node" "drain" "--undrain") $flags) }}
 {{- $remove := dict "name" "remove" "args" (concat (list "node" "remove") $flags) }}
-{{- $before := dict "name" "drain" "events" $drainEvents "steps" (list $drain) }}
+{{- /* The surplus pods may be the only members. Without asking them, the drain would conclude that there is no cluster. */}}
+{{- $podCount := max .Values.nodes (dig "spec" "replicas" 0 $live) }}
+{{- $before := dict "name" "drain" "events" $drainEvents "steps" (list $drain) "podCount" $podCount }}
 {{- /* Here, the drain step puts nodes back into service after a scale-down that was abandoned. */}}
 {{- $after := dict "name" "remove" "events" "post-upgrade,post-rollback" "steps" (list $drain $remove) }}
 {{- range list $before $after }}
@@ -35,6 +37,6 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 3
-  template: {{- include "quorate.adminPod" (dict "root" $ "component" .name "steps" .steps) | nindent 4 }}
+  template: {{- include "quorate.adminPod" (dict "root" $ "component" .name "steps" .steps "podCount" .podCount) | nindent 4 }}
 {{- end }}
 {{- end }}

@@ -15,7 +15,8 @@ spec:
   serviceName: {{ $name }}-nodes
   {{- /* No pod is ready without a quorum, so pods can't wait for each other to start. */}}
   podManagementPolicy: Parallel
-  updateStrategy: { type: RollingUpdate }
+  {{- /* Without an explicit partition, a pod that is deleted during a stalled update returns with the old template. */}}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
   minReadySeconds: 5
   persistentVolumeClaimRetentionPolicy: { whenScaled: {{ .Values.persistence.whenScaled }}, whenDeleted: Retain }
   selector:

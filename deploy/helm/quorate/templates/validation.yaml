@@ -30,6 +30,12 @@
 {{- $taken = append $taken .name }}
 {{- end }}
 
+{{- range list "name" "instance" "component" }}
+{{- if hasKey $.Values.podLabels (printf "app.kubernetes.io/%s" .) }}
+{{- fail (printf "the chart selects its nodes by the label app.kubernetes.io/%s; remove it from podLabels" .) }}
+{{- end }}
+{{- end }}
+
 {{- range $setting, $_ := .settings }}
 {{- if regexMatch "^(data|storage|grpc|peer|resp|http|advertiseHost|join.*|rejoinIfRemoved|single|shards|replicas|insecure|process.*|(tls|auth|shutdown)\\..*)$" $setting }}
 {{- fail (printf "the chart manages the setting %s; remove it from settings" $setting) }}
