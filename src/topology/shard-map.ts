@@ -101,9 +101,10 @@ export class ShardMap {
     const { id, firstSlot, lastSlot } = shard;
     refuseIf(this.shardsById.has(id), `shard ${id} is listed twice`);
     refuseIf(!isSlotRange(shard), `shard ${id} has slots ${firstSlot} to ${lastSlot}`);
-    for (let slot = firstSlot; slot <= lastSlot; slot++) {
-      refuseIf(this.bySlot[slot] !== NO_SHARD, `slot ${slot} belongs to two shards`);
-      this.bySlot[slot] = index;
+    if (hasSlots(shard)) {
+      // Shards are added in slot order, so any overlap includes the first slot.
+      refuseIf(this.bySlot[firstSlot] !== NO_SHARD, `slot ${firstSlot} belongs to two shards`);
+      this.bySlot.fill(index, firstSlot, lastSlot + 1);
     }
     const replicaIds = new Set<ReplicaId>();
     for (const replica of shard.replicas) {
