@@ -71,6 +71,8 @@ export class SegmentArenas {
   private readonly retired: (SlotHolder | null)[][] = [];
   /** The search for an arena to evacuate: how many are left to check, and the one with the most waste so far. */
   private search: { left: number; most: Arena | null; share: number } | null = null;
+  /** False if the last search found no waste, and no slot was allocated, freed or shrunk since it began. */
+  private mayHaveWaste = false;
   /** Buffers for the next arenas; null unless `growInBulk` is on. They were never written to, so they take no physical memory. */
   private reserve: ArrayBuffer[] | null = null;
 
@@ -94,6 +96,7 @@ export class SegmentArenas {
     const slot = arena.free.pop() ?? arena.fresh++;
     arena.holders[slot] = holder;
     arena.heldCount++;
+    this.mayHaveWaste = true;
     place(holder, arena, slot);
   }
 
@@ -105,8 +108,14 @@ export class SegmentArenas {
     arena.holders[slot] = null;
     arena.free.push(slot);
     arena.heldCount--;
+    this.mayHaveWaste = true;
     // Keep one empty arena, so that repeatedly allocating and freeing a slot doesn't create an arena each time.
     if (arena.heldCount === 0 && (arena === this.evacuating || this.hasOtherEmpty(arena))) this.drop(arena);
+  }
+
+  /** A holder must call this when its `used` decreases. */
+  noteShrunkSlot(): void {
+    this.mayHaveWaste = true;
   }
 
   /** Physical memory of the holder's slot, in bytes. */
@@ -232,7 +241,12 @@ export class SegmentArenas {
    * evacuating.
    */
   private choose(): 'looking' | 'chosen' | 'none' {
-    const search = (this.search ??= { left: this.arenas.length, most: null, share: WASTE_SHARE });
+    if (this.search === null) {
+      if (!this.mayHaveWaste) return 'none';
+      this.mayHaveWaste = false;
+      this.search = { left: this.arenas.length, most: null, share: WASTE_SHARE };
+    }
+    const { search } = this;
     const arena = this.arenas[--search.left];
     if (arena !== undefined) {
       const share = wasteShareOf(arena);
@@ -242,6 +256,7 @@ export class SegmentArenas {
     this.search = null;
     const { most } = search;
     if (most === null) return 'none';
+    this.mayHaveWaste = true;
     if (most.heldCount === 0) {
       this.drop(most);
       return 'looking';

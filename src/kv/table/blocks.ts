@@ -130,6 +130,7 @@ export function freeBlock(number: number): void {
   if (size === null) return slot.drop();
   const last = size.slots[size.slots.length - 1] as Slot;
   last.used -= size.bytes;
+  SHARED_ARENAS.noteShrunkSlot();
   if (last !== slot || last.used !== offset) {
     const from = last.start + last.used;
     place(last.view.getInt32(from, true), slot, offset);
