@@ -27,7 +27,7 @@ let sdkOptions: Partial<ConnectOptions> = {};
 
 const control: ControlClient = {
   call: (address, method, request, deadlineMs, done) => {
-    connected ??= import('./adapters/index.js').then((adapters) => {
+    connected ??= import('./adapters/control/index.js').then((adapters) => {
       const credentials = certificates && adapters.createChannelCredentials(certificates);
       return adapters.createGrpcControlClient(
         () => credentials && { credentials, isOptional: false },
@@ -43,7 +43,7 @@ const PAGE_MS = 2_000;
 async function readPage(address: string, page: string): Promise<string | null> {
   const headers = authorization === '' ? {} : { authorization };
   if (certificates !== null) {
-    const { readEncryptedPage } = await import('./adapters/index.js');
+    const { readEncryptedPage } = await import('./adapters/control/index.js');
     const text = await readEncryptedPage(certificates, `https://${address}${page}`, headers, PAGE_MS);
     if (text !== null) return text; // otherwise, the HTTP listener may not use TLS
   }
@@ -80,11 +80,11 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   readVersion: async () => (await import('./base/index.js')).VERSION,
   control,
   useTls: async (files) => {
-    certificates = (await import('./adapters/index.js')).loadClientCertificates(files);
+    certificates = (await import('./adapters/control/index.js')).loadClientCertificates(files);
     sdkOptions = { ...sdkOptions, tls: files as ClientTlsOptions };
   },
   useLogin: async (login) => {
-    authorization = (await import('./adapters/index.js')).authorizationOf(login);
+    authorization = (await import('./adapters/control/index.js')).authorizationOf(login);
     sdkOptions = { ...sdkOptions, ...login };
   },
   connect: async (options, cluster) =>

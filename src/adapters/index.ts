@@ -45,7 +45,7 @@ export { readSettings, storeSettings } from './disk/settings-files.js';
 export { NodePort } from './peers/node-port.js';
 export { createTcpPeers } from './peers/network.js';
 export { createTcpStreams } from './tcp/streams.js';
-export { createChannelCredentials, loadClientCertificates, readEncryptedPage } from './tls/client-tls.js';
+export { createChannelCredentials, loadClientCertificates } from './tls/client-tls.js';
 export type { Certificates } from './tls/certificates.js';
 export {
   certificateProblem,
