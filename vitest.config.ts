@@ -35,6 +35,7 @@ const IO_TESTS = [
 const IN_THREADS = {
   pool: 'threads',
   isolate: false,
+  setupFiles: ['test/support/runner/byte-equality.ts'],
   maxWorkers: 2,
   testTimeout: COMPUTING_MS_MAX,
   hookTimeout: COMPUTING_MS_MAX,

@@ -9,6 +9,7 @@ import { expect, test } from 'vitest';
 import type { Prng } from '../../src/base/index.js';
 import { getCommand, RecordingSink, sessionOf, setCommand } from '../support/loop/commands.js';
 import { GatewayWorld, type FakeReplica, type Handed } from '../support/loop/gateway.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 const SHARD = 1;
 const NODES = [1, 2, 3];
@@ -249,7 +250,7 @@ function checkOrder(
 }
 
 test('C3 commands keep their order through leader changes, and each gets one reply', () => {
-  for (let seed = 1; seed <= 15; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(15); seed++) {
     try {
       check(runSchedule(seed, NO_CUTS));
     } catch (error) {
@@ -260,7 +261,7 @@ test('C3 commands keep their order through leader changes, and each gets one rep
 
 test('C3 C4 when links also break, no outcome is unknown and the order is preserved', () => {
   let repeated = 0;
-  for (let seed = 101; seed <= 115; seed++) {
+  for (let seed = 101; seed <= 100 + seedsToPlay(15); seed++) {
     try {
       const run = runSchedule(seed, SHORT_CUTS);
       check(run);

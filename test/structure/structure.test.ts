@@ -14,7 +14,7 @@ import { checkPurity } from './checks/purity.js';
 import { checkShape } from './checks/shape.js';
 import { checkShipped } from './checks/shipped.js';
 import type { StructureCheck } from './checks/tree.js';
-import { judge } from './checks/tree.js';
+import { forgetSyntax, judge } from './checks/tree.js';
 import { checkWords } from './checks/words.js';
 
 interface Rule {
@@ -139,6 +139,8 @@ const RULES: Readonly<Record<string, Rule>> = {
 };
 
 const BREAKING = path.join('test', 'structure', 'breaking');
+
+afterAll(forgetSyntax);
 
 describe.each(Object.entries(RULES))('%s', (rule, { check, about, breaking }) => {
   let empty = '';

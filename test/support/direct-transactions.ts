@@ -11,6 +11,7 @@ import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
 export class DirectTransactions {
   private readonly tasks: (() => void)[] = [];
   private readonly driver: TransactionDriver;
+  private map: ShardMap | null = null;
 
   /** @param runStep Returns the result of a request in a shard. */
   constructor(
@@ -40,10 +41,7 @@ export class DirectTransactions {
     slots: readonly Slot[] | null = null,
     scriptOf: ResultSink['scriptOf'] = () => undefined,
   ): Uint8Array {
-    const shards = this.ranges.map(
-      ({ shard, ...range }) => ({ id: shard, replicas: [], ...range }) as unknown as ShardEntry,
-    );
-    const map = new ShardMap(1, [], shards, placements);
+    const map = this.mapWith(placements);
     const keys = { ...ALL_SLOTS, placements };
     const sink = { divides: 'atomic', scriptOf } as const;
     const plan = planOf(
@@ -65,5 +63,13 @@ export class DirectTransactions {
       if (outcome !== undefined && 'result' in outcome) return outcome.result;
     }
     throw new Error('the transaction has no result after two attempts');
+  }
+
+  private mapWith(placements: KeyPlacements): ShardMap {
+    if (this.map?.placements === placements) return this.map;
+    const shards = this.ranges.map(
+      ({ shard, ...range }) => ({ id: shard, replicas: [], ...range }) as unknown as ShardEntry,
+    );
+    return (this.map = new ShardMap(1, [], shards, placements));
   }
 }

@@ -7,10 +7,13 @@ import { afterEach, expect, it } from 'vitest';
 
 import { hasRedis, startServers } from '../../differential/servers.js';
 import { generatorsOf, TYPE_NAMES } from '../../support/collection-commands.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
-const SEED = 1;
-const STREAMS = 480;
+const STREAMS_PER_SEED = 120;
+const SEEDS = seedsToPlay(2, 8);
+/** More seeds are played until every collection command has been answered. */
+const SEEDS_MAX = 8;
 
 const sandboxes: Sandbox[] = [];
 afterEach(async () => {
@@ -27,10 +30,11 @@ it.for([1, 8])(
     const property = fc.asyncProperty(streamsWithout(new Set()), async (stream) => {
       expect(await comparison.play(stream)).toBeNull();
     });
-    await fc.assert(property, { seed: SEED, numRuns: STREAMS });
     const onCollections = TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]);
-    expect(onCollections.filter((name) => !names.includes(name) || !comparison.answered.has(name))).toEqual(
-      [],
-    );
+    const missing = (): string[] =>
+      onCollections.filter((name) => !names.includes(name) || !comparison.answered.has(name));
+    for (let seed = 1; seed <= SEEDS || (seed <= SEEDS_MAX && missing().length > 0); seed++)
+      await fc.assert(property, { seed, numRuns: STREAMS_PER_SEED });
+    expect(missing()).toEqual([]);
   },
 );

@@ -17,6 +17,7 @@ import {
   type Kv,
 } from '../../../src/kv/index.js';
 import { PACKED_BYTES_MAX, Records } from '../../../src/kv/types/records.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { checksMemoryItself, EXAMPLES, GARBAGE, requestOf } from '../../unit/api/resp/recorded-calls.js';
 import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';
@@ -80,7 +81,7 @@ function resultOf(kv: Kv, index: number, entry: Uint8Array): string {
   return results[0] as string;
 }
 
-test.each([1, 2])(
+test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
   'mutated calls of every command have the same result on every replica (seed %i)',
   (seed) => {
     const prng = new Prng(seed);

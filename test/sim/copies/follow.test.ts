@@ -6,6 +6,7 @@ import path from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';
 
 const YEAR_2100_MS = 4_102_444_800_000;
@@ -46,7 +47,7 @@ function keepWriting(world: FollowingWorld, source: CacheClient): () => Promise<
   };
 }
 
-test.each([1, 2])(
+test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
   'I3 I4 the promoted cluster equals its source, although followers and leaders were killed (seed %i)',
   (seed) => {
     const world = new FollowingWorld(seed);

@@ -4,6 +4,7 @@ import { Prng } from '../../../src/base/index.js';
 import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
 import type { Kv } from '../../../src/kv/index.js';
 import type { LocalState } from '../../../src/kv/commands/command-context.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
@@ -188,44 +189,47 @@ test('E206 pops that exceed the capacity wait, and the idle node releases its ca
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });
 
-test.each([1, 2])('E202 E205 workers get every job while nodes are killed and cut off (seed %i)', (seed) => {
-  const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
-  const { world } = setUp(seed, jobs, true);
-  const { cluster, network } = world;
-  const prng = new Prng(seed);
-  const received: string[] = [];
-  const startWorker = (via: Machine): ReturnType<typeof connect> =>
-    connect(
-      world,
-      via,
-      (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)),
-    );
-  const workers = cluster.machines.map(startWorker);
-  const work = (ms: number): void => {
-    for (let left = ms; left > 0; left -= 50) {
-      workers.forEach((worker, i) => {
-        if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
-        else worker.send(['LPOP', 'q']);
-      });
-      world.run(left > 50 ? 50 : prng.between(1, 8));
+test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
+  'E202 E205 workers get every job while nodes are killed and cut off (seed %i)',
+  (seed) => {
+    const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
+    const { world } = setUp(seed, jobs, true);
+    const { cluster, network } = world;
+    const prng = new Prng(seed);
+    const received: string[] = [];
+    const startWorker = (via: Machine): ReturnType<typeof connect> =>
+      connect(
+        world,
+        via,
+        (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)),
+      );
+    const workers = cluster.machines.map(startWorker);
+    const work = (ms: number): void => {
+      for (let left = ms; left > 0; left -= 50) {
+        workers.forEach((worker, i) => {
+          if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
+          else worker.send(['LPOP', 'q']);
+        });
+        world.run(left > 50 ? 50 : prng.between(1, 8));
+      }
+    };
+    for (let round = 0; round < 8; round++) {
+      work(1000);
+      const victim = prng.chance(0.5)
+        ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines))
+        : prng.pick(cluster.machines);
+      const isKilled = prng.chance(0.6);
+      if (isKilled) cluster.crash(victim, 'kill');
+      else network.isolate(victim.nodeId);
+      work(prng.pick([500, 2000, 6000]));
+      if (isKilled) cluster.start(victim);
+      else network.heal();
     }
-  };
-  for (let round = 0; round < 8; round++) {
-    work(1000);
-    const victim = prng.chance(0.5)
-      ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines))
-      : prng.pick(cluster.machines);
-    const isKilled = prng.chance(0.6);
-    if (isKilled) cluster.crash(victim, 'kill');
-    else network.isolate(victim.nodeId);
-    work(prng.pick([500, 2000, 6000]));
-    if (isKilled) cluster.start(victim);
-    else network.heal();
-  }
-  world.run(3 * REDELIVER_AFTER_MS);
-  const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
-  expect(new Set([...received, ...left])).toEqual(new Set(jobs));
-  // Only the jobs that a node sent just before it failed are delivered twice.
-  expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
-  expect(received.length).toBeGreaterThan(300);
-});
+    world.run(3 * REDELIVER_AFTER_MS);
+    const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
+    expect(new Set([...received, ...left])).toEqual(new Set(jobs));
+    // Only the jobs that a node sent just before it failed are delivered twice.
+    expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
+    expect(received.length).toBeGreaterThan(300);
+  },
+);

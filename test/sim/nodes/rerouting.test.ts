@@ -5,6 +5,7 @@ import { ByteReader, ByteWriter, META_GROUP, Prng } from '../../../src/base/inde
 import { encodeRouteStatus, readRouteStatus, type Kv } from '../../../src/kv/index.js';
 import { EMPTY_META, openHandOver } from '../../../src/meta/index.js';
 import type { AdminRequest, ByteStream } from '../../../src/ports/index.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
@@ -134,7 +135,7 @@ function startClients(world: BackupWorld, seed: number): () => void {
   };
 }
 
-test.each([1, 2, 3])(
+test.each([1, 2, 3].slice(0, seedsToPlay(1, 3)))(
   'E224 pipelines keep their order, and DBSIZE is exact, through splits, merges and placements (seed %i)',
   async (seed) => {
     const world = new BackupWorld(1, seed);

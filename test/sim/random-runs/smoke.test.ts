@@ -15,21 +15,33 @@ function run(seed: number, steps = 600): RunReport {
   return runSimulation({ seed, steps, createNode: nodeUnderTest(null) });
 }
 
+const firstRuns = new Map<number, RunReport>();
+
+/** Runs a seed only if no earlier test did. */
+function firstRunOf(seed: number): RunReport {
+  const report = firstRuns.get(seed) ?? run(seed);
+  firstRuns.set(seed, report);
+  return report;
+}
+
 test('the seed list is not empty', () => {
   expect(SEEDS.length).toBeGreaterThan(0);
   expect(SEEDS.every(Number.isSafeInteger)).toBe(true);
 });
 
-for (const seed of SEEDS.slice(0, seedsToPlay(SEEDS.length))) {
+/** These seeds never found a bug. */
+const PLAIN_SEEDS = Array.from({ length: seedsToPlay(1, 6) }, (_, i) => i + 1);
+
+for (const seed of [...PLAIN_SEEDS, ...SEEDS.slice(0, seedsToPlay(SEEDS.length))]) {
   test(`seed ${seed} passes`, () => {
-    const report = run(seed);
+    const report = firstRunOf(seed);
     expect(report.failure).toBe(null);
     expect(report.acknowledged).toBeGreaterThanOrEqual(STEPS_MIN);
   });
 }
 
 test('the same seed gives the same trace hash, and a different seed gives a different one', () => {
-  const first = run(11);
-  expect(run(11).traceHash).toBe(first.traceHash);
-  expect(run(12).traceHash).not.toBe(first.traceHash);
+  const first = firstRunOf(1);
+  expect(run(1).traceHash).toBe(first.traceHash);
+  expect(firstRunOf(16).traceHash).not.toBe(first.traceHash);
 });

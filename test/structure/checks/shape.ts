@@ -8,7 +8,7 @@ import ts from 'typescript';
 
 import { AVOIDED_WORDS, type Place } from '../avoided-words.js';
 import type { CheckResult } from './tree.js';
-import { sourceFiles } from './tree.js';
+import { sourceFiles, syntaxOf } from './tree.js';
 
 const LINES_MAX = 1200;
 /** Catch-all names, and names that aren't kebab-case. */
@@ -54,7 +54,7 @@ function checkFile(file: string, text: string): string[] {
 
 /** A header is a comment at the top of the file, or a doc comment right below the imports. */
 function hasHeader(file: string, text: string): boolean {
-  const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
+  const source = syntaxOf(file, text);
   const shebangEnd = ts.getShebang(text)?.length ?? 0;
   if ((ts.getLeadingCommentRanges(text, shebangEnd) ?? []).length > 0) return true;
   const first = source.statements.find((statement) => !ts.isImportDeclaration(statement));
@@ -66,8 +66,10 @@ function hasHeader(file: string, text: string): boolean {
 
 function checkSyntax(file: string, text: string): string[] {
   const problems = new Set<string>();
+  const names = new Set<string>();
   const visit = (node: ts.Node): void => {
-    if (ts.isIdentifier(node)) {
+    if (ts.isIdentifier(node) && !names.has(node.text)) {
+      names.add(node.text);
       const avoided = avoidedAmong('identifiers', wordsOf(node.text));
       if (avoided !== null) problems.add(`${node.text} has ${avoided}`);
     }
@@ -80,7 +82,7 @@ function checkSyntax(file: string, text: string): string[] {
     }
     ts.forEachChild(node, visit);
   };
-  visit(ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true));
+  visit(syntaxOf(file, text));
   return [...problems];
 }
 

@@ -5,6 +5,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
+import ts from 'typescript';
 
 export interface CheckResult {
   readonly files: number;
@@ -37,4 +38,24 @@ export function sourceFiles(tree: string, folders: readonly string[] = ['']): st
 export function folderOf(file: string): string {
   const parts = file.split('/');
   return parts.length > 2 ? (parts[1] ?? '') : '';
+}
+
+const syntaxTrees = new Map<string, ts.SourceFile>();
+
+/** Parses a file. The result is cached, because parsing takes most of a check's time. */
+export function syntaxOf(file: string, text: string): ts.SourceFile {
+  const cached = syntaxTrees.get(file);
+  if (cached?.text === text) return cached;
+  const options = {
+    languageVersion: ts.ScriptTarget.ES2023,
+    jsDocParsingMode: ts.JSDocParsingMode.ParseNone,
+  };
+  const source = ts.createSourceFile(file, text, options, true);
+  syntaxTrees.set(file, source);
+  return source;
+}
+
+/** Frees the cached syntax trees, which would slow down garbage collection for the tests that run later. */
+export function forgetSyntax(): void {
+  syntaxTrees.clear();
 }

@@ -9,7 +9,7 @@ import path from 'node:path';
 import ts from 'typescript';
 
 import type { CheckResult } from './tree.js';
-import { folderOf, sourceFiles } from './tree.js';
+import { folderOf, sourceFiles, syntaxOf } from './tree.js';
 
 /** The folders that do I/O. '' stands for the entry points of the program and the SDK, which are in no folder. */
 const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
@@ -71,7 +71,7 @@ function checkFile(tree: string, file: string): string[] {
   const folder = folderOf(file);
   const problems: string[] = [];
   const text = readFileSync(path.join(tree, file), 'utf8');
-  const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
+  const source = syntaxOf(file, text);
   const complain = (node: ts.Node, word: string, ban: Ban | undefined): void => {
     if (!ban?.appliesTo(folder)) return;
     const { line } = source.getLineAndCharacterOfPosition(node.getStart());
@@ -126,7 +126,7 @@ function isGlobalUse(node: ts.Identifier): boolean {
     ts.isParameter(parent) ||
     ts.isVariableDeclaration(parent) ||
     ts.isQualifiedName(parent);
-  return !(isNamed && parent.getChildren().includes(node) && isNameOf(parent, node));
+  return !(isNamed && isNameOf(parent, node));
 }
 
 function isNameOf(parent: ts.Node, node: ts.Identifier): boolean {

@@ -1,11 +1,5 @@
 /** Command builders for tests, a sink that records their outcomes, and text formatting for results. */
-import {
-  ByteReader,
-  ByteWriter,
-  encodeUtf8,
-  reasonFromNumber,
-  type ErrorReason,
-} from '../../../src/base/index.js';
+import { ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } from '../../../src/base/index.js';
 import { PendingCounts, type ResultSink } from '../../../src/gateway/index.js';
 import {
   beginCall,
@@ -33,11 +27,15 @@ export function call(name: string, ...args: readonly Argument[]): Uint8Array {
   return callWith(name, args);
 }
 
+/** Shared, because allocating a writer costs more than encoding a small command. */
+const CALL_WRITER = new ByteWriter();
+
 /** Like `call`, but takes an array, for argument lists that are too long to spread. */
 export function callWith(name: string, args: readonly Argument[]): Uint8Array {
-  const w = new ByteWriter();
+  const w = CALL_WRITER;
+  w.reset();
   beginCall(w, commandNamed(name));
-  for (const each of args) putValue(w, each instanceof Uint8Array ? each : encodeUtf8(String(each)));
+  for (const each of args) putValue(w, each instanceof Uint8Array ? each : Buffer.from(String(each)));
   return w.take();
 }
 

@@ -367,6 +367,6 @@ function readMeta(r: ByteReader): CheckpointMeta {
 
 function sum(bytes: Uint8Array): number {
   let total = bytes.length;
-  for (const byte of bytes) total = (Math.imul(total, 31) + byte) >>> 0;
-  return total;
+  for (let i = 0; i < bytes.length; i++) total = (Math.imul(total, 31) + (bytes[i] as number)) | 0;
+  return total >>> 0;
 }

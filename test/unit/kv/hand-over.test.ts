@@ -39,6 +39,7 @@ import {
 } from '../../../src/kv/index.js';
 import { Item } from '../../../src/kv/table/item.js';
 import { KeptVersions } from '../../../src/kv/types/kept-collections.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';
 import { liveBlocks } from './types/types-driver.js';
 
@@ -253,7 +254,8 @@ function contentOf(d: KvDriver, key: string, database: number): Shown[] {
   return commands.map((command) => d.read(cmd.inDatabase(database, command)));
 }
 
-test.each([1, 2, 3, 4, 5, 6])(
+// The first four seeds cover all scenarios.
+test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(2, 3)))(
   'keys of every type arrive with their versions while they change (seed %d)',
   (seed) => {
     const prng = new Prng(seed);

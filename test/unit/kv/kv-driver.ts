@@ -85,8 +85,15 @@ export function showResult(reader: ByteReader): Shown {
 }
 
 export function latin1(bytes: Uint8Array): string {
+  return latin1Between(bytes, 0, bytes.length);
+}
+
+export function latin1Between(bytes: Uint8Array, start: number, end: number): string {
+  // For short text, a loop is faster than creating a Buffer.
+  if (end - start > 64)
+    return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1');
   let text = '';
-  for (const byte of bytes) text += String.fromCharCode(byte);
+  for (let i = start; i < end; i++) text += String.fromCharCode(bytes[i] as number);
   return text;
 }
 
@@ -183,8 +190,12 @@ export const cmd = {
   },
 };
 
+/** Shared, because allocating a writer costs more than encoding a small entry. */
+const ENTRY_WRITER = new ByteWriter();
+
 export function encodeEntry(timestampMs: number, commands: readonly Uint8Array[]): Uint8Array {
-  const w = new ByteWriter();
+  const w = ENTRY_WRITER;
+  w.reset();
   beginEntry(w);
   for (const command of commands) appendCommand(w, command, 0, command.length);
   finishEntry(w, timestampMs, commands.length);

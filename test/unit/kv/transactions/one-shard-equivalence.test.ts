@@ -2,6 +2,7 @@
  * A cross-shard request must behave exactly as it does in a single shard, whatever happens to the shards between its
  * steps.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
@@ -17,6 +18,7 @@ import {
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
+import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, chunksOf, encodeEntry, loadedFrom, showResult, type Shown } from '../kv-driver.js';
 
@@ -132,17 +134,21 @@ class Clusters {
     });
   }
 
-  readonly compare = (request: Uint8Array, what: string): void =>
-    expect(shown(this.across.run(request, NO_PLACEMENTS)), what).toEqual(
-      shown(this.single.run(request, this.nowMs)),
-    );
+  readonly compare = (request: Uint8Array, what: string): void => {
+    const actual = shown(this.across.run(request, NO_PLACEMENTS));
+    const expected = shown(this.single.run(request, this.nowMs));
+    // Calling `expect` costs more than running most requests.
+    if (!isDeepStrictEqual(actual, expected)) expect(actual, what).toEqual(expected);
+  };
 
   close(): void {
     for (const shard of [...this.shards, this.single]) shard.close();
   }
 }
 
-test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)', (seed) => {
+const SEEDS = [1, 2, 3].slice(0, seedsToPlay(1, 3));
+
+test.each(SEEDS)('four shards answer and store what one shard does (seed %i)', (seed) => {
   const prng = new Prng(seed);
   const clusters = new Clusters(prng);
   const { compare, shards } = clusters;

@@ -5,6 +5,8 @@
 import { describe, expect, it } from 'vitest';
 import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/command-checks.js';
 import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/parser.js';
+import { seedsToPlay } from '../../../../support/runner/run-length.js';
+import { latin1Between } from '../../../kv/kv-driver.js';
 import { loadRecordings } from '../recordings.js';
 import { multibulk } from '../resp-harness.js';
 
@@ -30,9 +32,16 @@ function parse(chunks: readonly string[], limits = LIMITS): (string[] | string)[
 }
 
 function wordsOf(parser: RespParser): string[] {
-  return Array.from({ length: parser.count }, (_, i) =>
-    Buffer.from(parser.bytes.subarray(parser.start(i), parser.end(i))).toString('latin1'),
-  );
+  const words: string[] = [];
+  for (let i = 0; i < parser.count; i++)
+    words.push(latin1Between(parser.bytes, parser.start(i), parser.end(i)));
+  return words;
+}
+
+/** Compares two results of `parse`, many times faster than `expect` does. */
+function areSame(a: unknown, b: unknown): boolean {
+  if (!Array.isArray(a) || !Array.isArray(b)) return a === b;
+  return a.length === b.length && a.every((each, i) => areSame(each, b[i]));
 }
 
 const SAMPLES: readonly string[] = [
@@ -43,15 +52,17 @@ const SAMPLES: readonly string[] = [
 ];
 
 describe('chunks', () => {
-  it.each(SAMPLES.map((sample) => [sample]))('E95 make no difference for %j', (sample) => {
-    const whole = parse([sample]);
-    expect(parse([...sample])).toEqual(whole);
-    const wholeText = JSON.stringify(whole);
-    for (let split = 1; split < sample.length; split++) {
-      const parsed = JSON.stringify(parse([sample.slice(0, split), sample.slice(split)]));
-      if (parsed !== wholeText) expect([split, parsed]).toEqual([split, wholeText]);
-    }
-  });
+  it.each(SAMPLES.slice(0, seedsToPlay(SAMPLES.length)).map((sample) => [sample]))(
+    'E95 make no difference for %j',
+    (sample) => {
+      const whole = parse([sample]);
+      expect(parse([...sample])).toEqual(whole);
+      for (let split = 1; split < sample.length; split++) {
+        const parsed = parse([sample.slice(0, split), sample.slice(split)]);
+        if (!areSame(parsed, whole)) expect([split, parsed]).toEqual([split, whole]);
+      }
+    },
+  );
 
   it('E95 of every size give the same 1,000 commands', () => {
     const pipeline = Array.from({ length: 1000 }, (_, i) =>
