@@ -336,6 +336,18 @@ describe('quorate', () => {
     });
   });
 
+  it('includes the files that the installation guide names', () => {
+    const files = [
+      'deploy/grafana/dashboards/quorate.json',
+      'deploy/prometheus/alerts.yml',
+      'deploy/systemd/quorate.service',
+      'deploy/systemd/quorate.yaml',
+      'examples/keep-writing.mjs',
+    ];
+    const inside = path.join(withBoth, 'node_modules', 'quorate');
+    expect(files.filter((file) => !existsSync(path.join(inside, file)))).toEqual([]);
+  });
+
   it('can be imported only through its entry points', async () => {
     const { err } = await runFile(withBoth, 'wrong.mjs', `import 'quorate/dist/src/sdk.js';`);
     expect(err).toContain('ERR_PACKAGE_PATH_NOT_EXPORTED');

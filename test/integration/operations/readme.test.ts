@@ -54,7 +54,7 @@ beforeAll(async () => {
   });
   if (IS_RELEASE_TEST) {
     installInNewProject(sandbox.folder, ARTIFACTS.server);
-    cpSync('examples/keep-writing.mjs', sandbox.path('examples/keep-writing.mjs'));
+    cpSync(sandbox.path('node_modules/quorate/examples'), sandbox.path('examples'), { recursive: true });
   } else {
     // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
     copyFileSync('package.json', sandbox.path('package.json'));
