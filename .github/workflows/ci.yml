@@ -58,6 +58,10 @@ jobs:
           persist-credentials: false
       # The checkout belongs to the runner's user, so Git would refuse to read it as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # .ci/run uses micromamba to install the tools that Debian doesn't have, such as Helm.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   clients:

@@ -28,6 +28,8 @@ jobs:
       - uses: azure/setup-helm@v4
         with:
           version: v4.2.0
+      # Without redis-cli, the release would skip the README's commands that use it.
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends redis-tools
       - run: npm run release -- --require-audit --tag "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v7
         with:
