@@ -16,7 +16,6 @@ import type { PlannedNode } from './plan.js';
 /** Longer than a node takes to shut down with the default `shutdown.timeoutMs`. */
 const STOP_MS_MAX = 40_000;
 
-/** How to run this program again. */
 /** What is needed to start this program again as a child process. */
 export interface Launcher {
   readonly self: CliDeps['self'];
