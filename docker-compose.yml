@@ -2,8 +2,7 @@
 # It has no users or TLS, so its ports are published only on this machine.
 # docs/operations/deployment.md#run-in-docker shows how to add them.
 
-x-quorate: &quorate
-  # The `token` service builds this image. No registry has it.
+x-quorate: &quorate # The `token` service builds this image. No registry has it.
   image: quorate
   pull_policy: never
   read_only: true

@@ -56,7 +56,9 @@ it('every line that starts a node has settings that are accepted', async () => {
 });
 
 it('every sample of quorate.yaml is accepted', async () => {
-  const samples = TEXTS.flatMap((text) => blocksOf(text, 'yaml'));
+  // The YAML on this page is Helm values, which test/integration/kubernetes/chart.test.ts checks.
+  const helmPage = readFileSync('docs/operations/kubernetes.md', 'utf8');
+  const samples = TEXTS.filter((text) => text !== helmPage).flatMap((text) => blocksOf(text, 'yaml'));
   expect(samples.length).toBeGreaterThan(0);
   for (const sample of samples) expect(await check(sample)).toMatchObject({ code: 0, err: '' });
 });
