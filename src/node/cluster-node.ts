@@ -34,6 +34,8 @@ import { Host } from '../host/index.js';
 import type { CompiledScripts, ScriptRunner } from '../kv/index.js';
 import { type ColdTierDeps, type createKv } from '../kv/index.js';
 import {
+  groupOn,
+  knowsStart,
   ownershipOf,
   shardWithId,
   encodeAdoptShards,
@@ -632,6 +634,11 @@ export class ClusterNode {
       this.catchUp,
       this.readiness,
     ];
+  }
+
+  get mayBeRemoved(): boolean {
+    const { state } = this.view;
+    return groupOn(state, this.options.nodeId) === null && !knowsStart(state, this.options.self);
   }
 
   private createHost(): Host {

@@ -48,6 +48,8 @@ export interface ReadinessDeps {
   readonly view: { readonly state: MetaState };
   readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority' | 'isBlocked'>;
   readonly catchUp: Pick<CatchUp, 'behind' | 'predecessors' | 'isDamaged' | 'stop'>;
+  /** True if the node has no replicas, and the meta group hasn't confirmed its membership since it started. */
+  readonly mayBeRemoved: boolean;
 }
 
 export class Readiness {
@@ -115,6 +117,8 @@ export class Readiness {
       .filter((group) => !served.isBlocked(group))
       .filter((group) => !isSure || (served.hasMajority(group) && !catchUp.isDamaged(group)));
     if (electing.length > 0) return [describeMissing(electing)];
+    // Peers send leader hints to a removed node for a few seconds, so knowing the leaders doesn't prove membership.
+    if (!isSure && this.deps.mayBeRemoved) return ["the cluster hasn't confirmed this node's membership yet"];
     // A replica can't catch up without a leader, and one lost shard must not stop the node from serving the other
     // shards.
     const naming = (groups: readonly GroupId[], sentence: (names: string) => string): string[] => {

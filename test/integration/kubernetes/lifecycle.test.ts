@@ -214,8 +214,11 @@ class Scenario {
   private async expectHealthy(nodes: number): Promise<Member[]> {
     const status = await this.untilOutput<Status>(
       'status',
-      (current) => isIdle(current) && membersOf(current).every(({ state, alive }) => state === 'up' && alive),
-      'every member is up',
+      (current) =>
+        isIdle(current) &&
+        membersOf(current).length === nodes &&
+        membersOf(current).every(({ state, alive }) => state === 'up' && alive),
+      `there are ${nodes} members, and all are up`,
     );
     const pods = this.cluster.statefulPods;
     expect(pods).toHaveLength(nodes);

@@ -13,7 +13,12 @@ let unserved: number[];
 let lost: number[];
 let behind: number[];
 let isServerStarting: boolean;
-let facts: { isLoading: boolean; shutdown: { isInProgress: boolean }; host: { logWriteMs: number } };
+let facts: {
+  isLoading: boolean;
+  mayBeRemoved: boolean;
+  shutdown: { isInProgress: boolean };
+  host: { logWriteMs: number };
+};
 let metrics: MetricsRegistry;
 let readiness: Readiness;
 
@@ -21,7 +26,12 @@ beforeEach(() => {
   nowMs = 0;
   leaderless = unserved = lost = behind = [];
   isServerStarting = false;
-  facts = { isLoading: false, shutdown: { isInProgress: false }, host: { logWriteMs: 0 } };
+  facts = {
+    isLoading: false,
+    mayBeRemoved: false,
+    shutdown: { isInProgress: false },
+    host: { logWriteMs: 0 },
+  };
   metrics = new MetricsRegistry();
   const served = {
     leaderless: () => leaderless,
@@ -51,6 +61,20 @@ it('a starting node waits for every group, at first even for groups that seem to
   expect(readiness.missing()).toEqual(['no leader for the meta group, shard 3']);
   leaderless = [3];
   expect(readiness.missing()).toEqual(['no leader for shard 3']);
+  nowMs = SURE_MS;
+  expect(readiness.missing()).toEqual([]);
+});
+
+it('a starting node without replicas waits for the meta group to confirm that it is still a member', () => {
+  facts.mayBeRemoved = true;
+  expect(readiness.missing()).toEqual(["the cluster hasn't confirmed this node's membership yet"]);
+  facts.mayBeRemoved = false;
+  expect(readiness.missing()).toEqual([]);
+});
+
+it("a starting node doesn't wait for that confirmation forever", () => {
+  facts.mayBeRemoved = true;
+  leaderless = lost = [META_GROUP];
   nowMs = SURE_MS;
   expect(readiness.missing()).toEqual([]);
 });
