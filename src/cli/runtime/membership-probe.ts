@@ -19,8 +19,9 @@ const HELLO: HelloRequest = {
 };
 
 /**
- * Returns the id of the endpoints' cluster, or '' if all endpoints respond and none is a member. Otherwise it throws
- * `UNAVAILABLE`, because a server that doesn't respond may be a member.
+ * Returns the id of the endpoints' cluster, or '' if all endpoints respond and none is a member.
+ * Throws `WRONG_CLUSTER` if they belong to different clusters. Throws `UNAVAILABLE` if no member was found
+ * and an endpoint didn't respond, because that server may be a member.
  */
 export async function clusterIdAtEndpoints(run: CommandRun): Promise<string> {
   const addresses = run.options.endpoint ?? (await run.deps.defaultEndpoints());

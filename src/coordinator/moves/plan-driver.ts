@@ -387,9 +387,10 @@ function keyOf(plan: number, move: number): string {
 }
 
 /**
- * The moves start anyway if the number of groups that the node leads hasn't fallen for this long. Other nodes may be
- * unable to lead for a long time because of a wrong clock or a slow disk, and this node may need to leave because of
- * its own disk. A transfer normally starts within half a second and takes milliseconds.
+ * A draining node's moves wait for it to give up its leaderships, but start anyway if it has given up none
+ * for this long. Other nodes may be unable to lead for a long time because of a wrong clock or a slow disk,
+ * and the draining node may need to leave because of its own disk. A transfer normally starts within half a
+ * second and takes milliseconds.
  */
 const STUCK_MS = 5_000;
 
