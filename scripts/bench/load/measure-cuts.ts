@@ -62,7 +62,7 @@ export async function measureCuts(
     const pauses = pausesMs();
     const longestMs = Math.max(...pauses);
     print(
-      `${pauses.length} cuts: the median write pause was ${median(pauses)} ms, and the longest was ${longestMs} ms` +
+      `${pauses.length} cuts: the median write pause was ${median(pauses)} ms, and the longest was ${longestMs} ms ` +
         `(goal: at most ${PAUSE_MS_GOAL}, ${longestMs <= PAUSE_MS_GOAL ? 'met' : 'MISSED'})`,
     );
   } finally {

@@ -114,7 +114,7 @@ function hostNames(word: string, before: readonly string[] | undefined): readonl
 
 function clientName(word: string): string {
   if (NAME.test(word)) return word;
-  throw new InvalidArgumentError('Expected a name of letters, digits and . _ @ -');
+  throw new InvalidArgumentError('A name can contain only letters, digits and these characters: . _ @ -');
 }
 
 function readAuthority(dir: string): KeyAndCertificate {

@@ -104,7 +104,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
 
 function contextName(word: string): string {
   if (NAME.test(word)) return word;
-  throw new InvalidArgumentError('Expected a name of letters, digits and . _ -');
+  throw new InvalidArgumentError('A name can contain only letters, digits and these characters: . _ -');
 }
 
 /** The next command may run in a different working directory. */
