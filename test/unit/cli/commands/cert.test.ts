@@ -65,6 +65,6 @@ it('replaces no file unless requested, and reports what is missing', async () =>
   expect((await cert('ca --overwrite')).code).toBe(0);
   expect(read('ca.crt').fingerprint256).not.toBe(first);
   expect((await cert('node 10.0.0.1:7600')).err).toContain('without a port');
-  expect((await cert('client ../x')).err).toContain('Expected a name');
+  expect((await cert('client ../x')).err).toContain('A name can contain only');
   expect((await cert(`show ${file('ca.key')}`)).err).toContain("doesn't contain a PEM certificate");
 });
