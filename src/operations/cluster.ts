@@ -83,7 +83,7 @@ export class AdminClient {
     readonly ports: AdminPorts,
     /** The timeout for one call. */
     readonly timeoutMs: number,
-    /** Undefined if the caller specified none. */
+    /** The gRPC addresses to use. Undefined if the caller specified none. */
     private readonly endpoints?: readonly string[],
   ) {
     this.addresses = endpoints ?? [];

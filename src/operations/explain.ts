@@ -58,7 +58,10 @@ export interface Gone {
   readonly existed: boolean;
   /** The number of changes that the shard's leader retains, or null if unknown. */
   readonly keptChanges: number | null;
-  /** The matching requests for `deleted` and `cleared`, newest first. Null if no node was queried. */
+  /**
+   * If the key was `deleted` or `cleared`, the client requests that may have done it, newest first. Null if no node was
+   * queried.
+   */
   readonly requests: readonly Deletion[] | null;
 }
 
@@ -209,7 +212,7 @@ class OptionalCalls {
     return { ...gone, keptChanges, requests: requests.slice(0, REQUESTS_SHOWN_MAX) };
   }
 
-  /** Returns an array with one response, or an empty array. */
+  /** Queries one node for its recent deletes of the key. Returns an array with the response, or an empty array. */
   private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
     if (this.lacks.trace !== null) return [];
     const call = this.admin.at(address).call('traceKey', { key, shard });

@@ -36,8 +36,8 @@ export function exportKeys(
 }
 
 /**
- * A cluster that is still being copied into has only some of its keys. Users who can't read settings can't be warned
- * about that.
+ * Rejects if an import or a standby's initial copy is unfinished, because the cluster then has only some of its keys.
+ * The check is skipped for users who can't read settings.
  */
 async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
   const setting = await readOnlyOf(admin).catch((error: unknown) => {

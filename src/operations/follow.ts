@@ -35,8 +35,8 @@ import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
 /**
- * The `readOnly.check` setting holds one of these words and a number. `promote` sets the first, and the follower
- * replies with the second.
+ * The `readOnly.check` setting holds one of these words and a number. `promote` sets `requested`, and the follower
+ * changes it to `done` once it has caught up.
  */
 const CHECK = { requested: 'requested', done: 'done' } as const;
 
@@ -59,7 +59,7 @@ export interface FollowResult {
   readonly summary: CopySummary & {
     readonly source: string;
     readonly promoted: boolean;
-    /** In ISO 8601; null if the first copy has not finished. */
+    /** The time up to which the source has been copied, in ISO 8601. Null if the first copy hasn't finished. */
     readonly copiedUpTo: string | null;
   };
   /** True if the command was interrupted and left the cluster read-only. */
@@ -233,8 +233,9 @@ class Following {
   }
 
   /**
-   * Answers a `promote` request once the copy is complete up to a time after the request was seen. That covers all
-   * writes from before `promote` started, regardless of any clock skew between the two machines.
+   * Reports progress to the cluster periodically, and answers `promote` requests. A request is answered once the copy
+   * includes every write from before this process saw the request. That covers all writes from before `promote`
+   * started, regardless of any clock skew between the two machines.
    */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
     const { admin, claim, note, source, tally } = this.deps;
@@ -380,7 +381,7 @@ export function promote(
     if (hasWriter && (force === true || copy.problems !== null))
       await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
 
-    // The follower generates a new token after each failure.
+    // Read the setting again, because the follower stores a new token after each failure.
     const present = await readOnlyOf(admin);
     await makeWritable(admin, bulk, present?.reason === found.reason ? present : found);
     await setCopiedUpTo(admin, 0);
@@ -391,7 +392,7 @@ export function promote(
 }
 
 interface CopyState {
-  /** 0 if the initial copy hasn't finished. */
+  /** The time up to which the source has been copied. 0 if the initial copy hasn't finished. */
   readonly upToMs: number;
   readonly problems: string | null;
 }

@@ -40,8 +40,8 @@ export function planName({ id, kind, node }: PlanInfo): string {
 }
 
 /**
- * The fraction of the data that has been sent, from 0 to 1. A plan without moves is either waiting for some or
- * finished.
+ * The fraction of the data that has been sent, from 0 to 1. A plan without moves counts as 1 if it has finished, and as
+ * 0 while it waits for its first move.
  */
 export function sentShare(plan: PlanInfo): number {
   const { moves, handOver } = plan;

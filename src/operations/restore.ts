@@ -69,7 +69,7 @@ export interface RestoreOptions extends SelectionOptions, CutChoice {
   readonly replace?: boolean;
   readonly settings: boolean;
   readonly users: boolean;
-  /** In bytes per second. */
+  /** The rate limit, in bytes per second. */
   readonly rate: number;
 
   readonly dryRun?: boolean;
@@ -203,7 +203,7 @@ export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
 function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
   const former = cluster.restore ?? null;
   if (former === null) return null;
-  // With --at, the backup only identifies the cluster.
+  // With --at, `options.backup` only selects the cluster, so it needn't match the unfinished restore's backup.
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
   throw new QuorateError('REFUSED', describeRestore(former), { next: resumeAdvice(former) });
@@ -218,7 +218,7 @@ async function requireReady(
   if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
 }
 
-/** Without --backup, the newest backup is used, but only if the user couldn't have meant a different one. */
+/** Without --backup, the newest backup is used. This throws if the user may have meant a different backup. */
 function requireObviousChoice(
   { cluster }: ClusterCalls,
   manifests: readonly Manifest[],
@@ -294,7 +294,7 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  // Restore placements first. Adding one is a hand-over, which would have to wait for the hold.
+  // Restore placements before hand-overs are put on hold, because adding a placement is itself a hand-over.
   if (job.former === null) await restorePlacements(job);
   return HandOverHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
 }
@@ -422,7 +422,10 @@ async function select(
   await pause();
 }
 
-/** Keys may have been evicted, or lost when a shard was recovered. If so, the next run writes all keys again. */
+/**
+ * Checks that the cluster has kept the restored keys. Keys may have been evicted, or lost when a shard was recovered.
+ * If so, this throws, and the next run writes all keys again.
+ */
 async function checkCount(
   { calls, nowMs }: Job,
   record: RestoreRecord,

@@ -35,7 +35,7 @@ import { readSecret } from '../runtime/secrets.js';
 
 const TARGET_HELP = 'a directory, or s3://BUCKET/PATH';
 
-/** Shared by the long-running commands. */
+/** The `--timeout` default and help text that the long-running commands share. */
 const PERSISTENT = {
   timeoutMs: TIMEOUTS_MS.backup,
   timeoutHelp: 'how long to keep retrying while a shard is unavailable',
@@ -113,7 +113,10 @@ export function bytesPerSecond(text: string): number {
 }
 
 const EVERY_MS_MIN = 1000;
-/** The cluster reports an archive as lagging after a few minutes. */
+/**
+ * The maximum `--interval`. It is low because the cluster reports an archive as lagging after a few minutes without a
+ * cut.
+ */
 const INTERVAL_MS_MAX = 60_000;
 
 const CREATE_HELP = `
@@ -323,8 +326,8 @@ async function archive(run: CommandRun, name: string, flags: ArchiveFlags): Prom
 }
 
 /**
- * Runs until Ctrl-C. Also exits if access is denied for the first backup, because the command is then most likely
- * wrong.
+ * Creates a backup every `everyMs` until Ctrl-C. If access is denied for the first backup, this throws instead of
+ * retrying, because the user most likely passed the wrong credentials.
  */
 async function onSchedule(
   run: CommandRun,

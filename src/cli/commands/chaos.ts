@@ -41,7 +41,8 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
     .option('--nodes <COUNT>', 'size of the temporary cluster, from 3 to 9 (default: 5)')
     .option('--secure', 'enable TLS and users in the temporary cluster')
     .option('--tier', 'keep most keys of the temporary cluster in the cold tier');
-  // An address in the environment must not be enough to inject faults into that cluster.
+  // Only command-line flags select a running cluster. An address in the environment must not be enough to inject
+  // faults.
   const isRunning = (): boolean =>
     ['running', 'endpoint', 'context'].some((name) => chaos.getOptionValueSource(name) === 'cli');
   chaos.hook('preAction', () => {

@@ -28,7 +28,7 @@ export interface CommandNode {
   /** The words of the command, without the program's name. */
   readonly path: readonly string[];
   readonly commands: readonly Choice[];
-  /** Accepted values of its arguments, where there is a fixed list. */
+  /** The values that the command's arguments accept, if there is a fixed list. */
   readonly values: readonly Choice[];
   readonly flags: readonly Choice[];
   /** Flags that take a value. */

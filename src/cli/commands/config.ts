@@ -77,7 +77,7 @@ const LOSSES: ReadonlyMap<string, (now: Setting, request: ConfigRequest) => Prom
   ],
 );
 
-/** Asks for confirmation where data may be lost. */
+/** Changes one setting. Asks for confirmation if the change may lose data. */
 async function changeOne(run: CommandRun, request: ConfigRequest): Promise<void> {
   const { name } = request;
   const loss = LOSSES.get(name);
@@ -105,7 +105,9 @@ function lossOfReplicas(
   return Promise.resolve(loss);
 }
 
-/** Lowering a limit may evict items. The CLI doesn't know how much the nodes currently store. */
+/**
+ * Returns a warning whenever a limit is lowered, because the CLI doesn't know whether the nodes' data would still fit.
+ */
 async function lossOfItems(
   { value: now }: Setting,
   { action, name, value }: ConfigRequest,

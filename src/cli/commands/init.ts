@@ -20,7 +20,7 @@ const WAIT_MS = 30_000;
  */
 const FIRST_ANSWER_MS = 5_000;
 const RETRY_MS = 250;
-/** A refused connection and the pause after it take less time than this. */
+/** A call that has been pending for longer than this has reached a node, because a refused connection fails sooner. */
 const REFUSED_MS = 2_000;
 /** With `--if-needed`, a node waits only this long per request, so that no request outlives the command by much. */
 const ATTEMPT_MS = 5_000;

@@ -79,7 +79,7 @@ function notAString(key: string, { type, elements }: StoredKey): QuorateError {
   });
 }
 
-/** Returns null if the entry has a value that applications can read. */
+/** Explains why an entry has no value that applications can read. Returns null if it has such a value. */
 function whyNoValue({ kind, tags }: InspectedEntry): string | null {
   if (kind !== 'value')
     return kind === 'lease' ? 'is being loaded' : 'has no value: its loader found nothing';
@@ -395,7 +395,8 @@ async function printChanges(
     },
   );
   /**
-   * False while an event has been taken from the watch but not written, since the position is already past that event.
+   * False while an event has been taken from the watch but not yet printed. The watch's position is then already past
+   * that event, so resuming from it would skip the event.
    */
   let isAllWritten = true;
   let lineCount = 0;

@@ -405,7 +405,7 @@ function withSourceOptions(command: Command): Command {
     );
 }
 
-/** Options take precedence, then the environment, then the `known` credentials for the source. */
+/** The credentials for the source. Options take precedence, then the environment, then the `known` credentials. */
 function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOptions {
   const user = options.sourceUser ?? known.user;
   const fromFiles = (passwordFile?: string, tokenFile?: string): LoginOptions | null => {

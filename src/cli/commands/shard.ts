@@ -28,7 +28,7 @@ const ANSWER_MS = 2_000;
 
 const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long to wait for each shard' };
 
-/** Ids are never reused, so they can exceed the number of shards. */
+/** Parses a shard id. Ids are never reused, so they can exceed the number of shards. */
 const shardNumber = idNumber;
 
 function shardOrAll(text: string): number | 'all' {
@@ -233,7 +233,8 @@ function defineVerify(verify: Command, cluster: ClusterCommands): void {
 }
 
 /**
- * With `isOneOfAll`, a shard that can't be verified (because it has no leader) returns a message instead of throwing.
+ * Verifies one shard. With `isOneOfAll`, a failure (such as a missing leader) is returned as a message instead of
+ * thrown, so that the remaining shards are still verified.
  */
 async function verifyOne(
   run: CommandRun,

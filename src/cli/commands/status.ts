@@ -70,7 +70,10 @@ async function showStatus(run: CommandRun): Promise<number> {
   return EXIT.done;
 }
 
-/** Checks whether each node is up. If that reveals no outage, prints the queried node's status and throws the error. */
+/**
+ * Shows the status when there is no coordinator, by checking which nodes are up. If no shard is unavailable, this
+ * prints the queried node's own status and throws `error`.
+ */
 async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
   const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));
   const nodes = await Promise.all(

@@ -118,7 +118,7 @@ export interface NodeLoad {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly leaders: number;
-  /** How far the slowest replica is behind a leader on this node. */
+  /** The largest replication lag, in log entries, among the shards that this node leads. */
   readonly lagEntries: number;
   readonly memoryBytes: number;
   /** Bytes of keys and values in the cold tier, and reads that found their key there. */
@@ -152,7 +152,7 @@ export function loadOf(id: NodeId, before: PageAt, now: PageAt): NodeLoad {
 }
 
 const HEADER = ['node', 'ops/s', 'p99', 'leads', 'lag', 'p50', 'reads/s', 'writes/s', 'memory', 'log p99'];
-/** These are shown only while there are cold keys. */
+/** These columns are shown only while there are keys in the cold tier. */
 const COLD_HEADER = ['cold', 'cold reads/s'];
 
 /** The most important columns come first, because a narrow terminal truncates the rest. */
@@ -184,7 +184,7 @@ function msText(ms: number): string {
 }
 
 const KEY_LENGTH_MAX = 40;
-/** A shorter window would inflate the rates. */
+/** Key counts are divided by at least this time span, because a shorter span would inflate the rates. */
 const WINDOW_MS_MIN = 1000;
 const SEARCH_CALLS_MAX = 200;
 

@@ -307,7 +307,10 @@ function ruleWords(text: string): string[] {
   return words;
 }
 
-/** Patterns replace all earlier rules; `--rules` alone adds to them. */
+/**
+ * Converts the options to ACL rules. `--read`, `--write` and `--channel` replace all earlier rules, whereas `--rules`
+ * alone adds to them.
+ */
 async function rulesOf({ read = [], write = [], channel = [], rules = [] }: RightOptions): Promise<string[]> {
   const patterns = [
     ...read.map((keys) => `%R~${keys}`),

@@ -81,7 +81,7 @@ export function describePlan(plan: PlanInfo): string[] {
   if (handOver !== undefined) return describeHandOver(plan, handOver);
   const bytes = moves.reduce((sum, move) => sum + move.totalBytes, 0);
   const size = bytes === 0 ? '' : `, ${bytesText(bytes)}`;
-  // For a running plan, the progress line shows the remaining time instead.
+  // Only a preview (id 0) shows a time estimate here. For a running plan, the progress line shows it.
   const leftMs = plan.id === 0 ? Math.max(0, ...moves.map((move) => move.leftMs)) : 0;
   const time = leftMs === 0 ? '' : `, about ${durationText(leftMs)}`;
   const state = plan.id === 0 ? 'would have' : `${plan.state},`;
@@ -153,7 +153,9 @@ export interface ProgressLineOptions {
   readonly leftMs?: number;
 }
 
-/** The most important parts come first, since a narrow terminal cuts the end off. */
+/**
+ * Formats a plan's progress as one line. The most important parts come first, since a narrow terminal cuts the end off.
+ */
 export function progressLine(
   plan: PlanInfo,
   { columns = 0, leftMs: estimatedMs = 0 }: ProgressLineOptions = {},

@@ -66,7 +66,7 @@ export function withTlsOptions(command: Command): Command {
     .addOption(new Option('--tls-key <FILE>', 'private key for --tls-cert').env('QUORATE_TLS_KEY'));
 }
 
-/** Returns null if the options don't ask for TLS. */
+/** The TLS files that the options name. Null if the options don't ask for TLS. */
 export function tlsFilesOf({ tls, tlsCa: ca, tlsCert: cert, tlsKey: key }: TlsOptions): TlsFiles | null {
   return tls === true || ca !== undefined || cert !== undefined ? { ca, cert, key } : null;
 }

@@ -113,7 +113,7 @@ export interface TlsFiles {
   readonly key?: string | undefined;
 }
 
-/** Both are PEM-encoded. */
+/** A private key and its certificate, both PEM-encoded. */
 export interface KeyAndCertificate {
   readonly cert: string;
   readonly key: string;

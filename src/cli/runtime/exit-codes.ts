@@ -4,5 +4,5 @@ export const EXIT = { done: 0, failed: 1, usage: 2, refused: 3, unknown: 4, unre
 export const EXIT_HELP =
   'Exit codes: 0 success, 1 failed, 2 usage error, 3 rejected, 4 timed out or outcome unknown, 5 unreachable.';
 
-/** The end of the exit code list for a command that gives 0 and 1 a more specific meaning. */
+/** Help text for exit codes 2 to 5, for commands that describe 0 and 1 themselves. */
 export const OTHER_EXITS_HELP = '2 usage error; 3 rejected; 4 timed out or outcome unknown; 5 unreachable.';

@@ -14,7 +14,7 @@ import { SILENCE_MS_MAX, TRANSIENT } from './plans.js';
 
 const POLL_MS = 500;
 const CALL_MS = 15_000;
-/** How often a rejected request for one node is repeated. */
+/** How many times a node's drain or removal is requested again after a rejection. */
 const REJECTIONS_MAX = 3;
 const DONE = { drain: 'drained', remove: 'removed' } as const;
 
@@ -70,7 +70,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
       openPlan(cluster, 'remove', id) === undefined,
   );
   if (leaving.length === 0) return { leaving, returning };
-  // A mistyped host would select the node that it was meant to keep.
+  // Reject hosts that have no node. If a host is mistyped, the node that should stay would be drained or removed.
   const unknown = hosts.filter((host) => !members.some((node) => hostOf(node) === host));
   if (unknown.length > 0) {
     const known = [...new Set(members.map(hostOf))].join(', ');
@@ -116,7 +116,7 @@ class NodePlans {
     );
     if (aborted !== undefined)
       throw new QuorateError('REFUSED', `${planName(aborted)} was aborted`, { next: SEE_PLANS });
-    // A node that is no longer listed was forgotten, which requires that it has no replicas.
+    // A node that is no longer listed is done, because the cluster drops a node only once it has no replicas.
     const pending = cluster.nodes.filter(
       (node) => this.nodes.some(({ id }) => id === node.id) && !this.isDone(cluster, node),
     );

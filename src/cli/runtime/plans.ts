@@ -156,7 +156,10 @@ function stoppedWaiting(plan: PlanInfo, why: string): QuorateError {
 const LINE_MS = 10_000;
 /** The fraction of the plan that must be done before its pace gives a useful estimate. */
 const ESTIMATE_SHARE_MIN = 0.05;
-/** A plan finishes within a second of its last move, unless a remaining replica has no node to move to. */
+/**
+ * A plan normally finishes within a second of its last move. If it is still running after this long, a remaining
+ * replica has no node to move to.
+ */
 const ENDING_MS = 3_000;
 
 /**

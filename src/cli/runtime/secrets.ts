@@ -5,7 +5,10 @@ import type { LoginOptions } from '../../ports/index.js';
 import type { LoginFlags } from './arguments.js';
 import type { Tty } from './cli-deps.js';
 
-/** Options take precedence, then the environment, then the context. Returns null if there are no credentials. */
+/**
+ * Reads the credentials, or returns null if there are none. Options take precedence, then the environment, then the
+ * context.
+ */
 export async function readLogin(
   given: LoginFlags,
   ofContext: LoginFlags,

@@ -40,8 +40,8 @@ export interface ArchiveListener {
 }
 
 /**
- * Runs until it is stopped. Rejects only if access is denied at the start, because the command is then most likely
- * wrong.
+ * Runs the archive until it is stopped. Rejects only if access is denied at the start, because the user then most
+ * likely passed the wrong credentials.
  */
 export function runArchive(
   admin: AdminClient,
@@ -65,7 +65,10 @@ class Archiver {
   private backupDueMs = 0;
   private reportDueMs = 0;
   private failures = 0;
-  /** Consecutive cuts that the target rejected. Each attempt pauses writes and may make a node write a checkpoint. */
+  /**
+   * How many cuts in a row couldn't be written to the target. Retries back off, because each attempt pauses writes and
+   * may make a node write a checkpoint.
+   */
   private refusedCuts = 0;
   private isFirst = true;
 
@@ -146,7 +149,7 @@ class Archiver {
     this.listener.onCut({ id, cutMs: manifest.cutMs, pauseMs, keys: keysOf(manifest) }, null);
     if (!isReportDue) return;
     await this.report(calls, id, manifest.cutMs);
-    // Nodes that have since joined or restarted must retain their logs too.
+    // Reload the node list, because nodes that have joined or restarted in the meantime must retain their logs too.
     await calls.reload(0);
     this.reportDueMs = this.admin.ports.monoMs() + REPORT_MS;
   }

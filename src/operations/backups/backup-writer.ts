@@ -36,7 +36,7 @@ import { checkCheckpoint } from './shard-content.js';
 import { checkFile, cipherNameOf, type Target } from './target.js';
 
 /**
- * The first attempt at a cut gives up within 50 ms, which is the target for the longest pause. Retries get more time.
+ * How long the first attempt at a cut may pause writes. The goal is a pause of less than 50 ms. Retries get more time.
  */
 const FIRST_PAUSE_MS = 45;
 /** A node's timer can fire late, so the node gets only this fraction of the maximum pause. */
@@ -48,7 +48,7 @@ const CATCH_UP_MS = 30_000;
 /** How often the request to retain logs is renewed. This is one tenth of the time for which nodes retain them. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
-/** How many times one cut may find that the same shard's log is gone. */
+/** A cut fails once it has found this many times that the nodes have already discarded the same shard's log. */
 const LOSSES_MAX = 3;
 /**
  * A busy node takes a while to serve each page, so several logs are read at once. Each buffers up to one part in
@@ -60,7 +60,7 @@ const LOG_FILE_BYTES = 8 * 1024 * 1024;
 
 type Cut = ControlMethods['backupCut']['response'];
 
-/** What the backup's directory contains for one shard. */
+/** What the backup's directory contains for one shard: a checkpoint, and the log from there up to `end`. */
 interface Chain {
   readonly checkpoint: ShardBackup['checkpoint'];
   readonly end: LogPosition;
@@ -94,7 +94,7 @@ export class BackupWriter {
   private serial = 0;
   private lastCutMs = 0;
   private meta: { readonly bytes: Uint8Array; readonly file: BackupFile } | null = null;
-  /** A manifest whose write failed. It may exist anyway, so its number can't be reused. */
+  /** A manifest whose write failed. The file may exist anyway, so its cut number can't be reused. */
   private unwritten: (WrittenCut & { readonly name: string }) | null = null;
   private users: { readonly version: number; readonly table: Uint8Array } | null = null;
   private firstManifest: BackupFile | null = null;
@@ -110,7 +110,8 @@ export class BackupWriter {
   }
 
   /**
-   * Can be called again after a failure, and then resumes. `check` is called with the manifest before it is written.
+   * Takes a cut and writes its files. After a failure, calling this again resumes the work. `check` is called with the
+   * manifest before it is written.
    */
   async addCut(check?: (manifest: Manifest) => Promise<void>): Promise<WrittenCut> {
     const { target } = this;
@@ -212,7 +213,10 @@ export class BackupWriter {
     });
   }
 
-  /** Extends the chains to the cut, but only if all files could be written. Returns the shards whose logs were gone. */
+  /**
+   * Copies each shard's log up to the cut. The chains are updated only if all files could be written. Returns the
+   * shards whose logs the nodes had already discarded.
+   */
   private async copyLogs(cut: Cut): Promise<GroupId[]> {
     // An archive starts copying a split's target shard early, so that there is no gap when the split commits.
     const shards = cut.shards.filter(
@@ -254,7 +258,7 @@ export class BackupWriter {
     return lost;
   }
 
-  /** Returns null if the log is gone. */
+  /** Copies one shard's log up to the cut. Returns null if the nodes have already discarded that log. */
   private async copyParts(shard: CutShard, from: LogPosition, files: LogFiles): Promise<LogPart[] | null> {
     const parts: LogPart[] = [];
     const pages: Uint8Array[] = [];
@@ -291,7 +295,7 @@ export class BackupWriter {
       this.chains.set(position.id, { ...chain, log: [] });
       return [{ ...position, committed, skipped, checkpoint: chain.checkpoint, log: chain.log }];
     });
-    // Another node with a slower clock may have taken this cut.
+    // Keep cut times increasing, even if this cut was taken by a node with a slower clock.
     this.lastCutMs = Math.max(cut.timeMs, this.lastCutMs + 1);
     const manifest: Manifest = {
       ...{ format: MANIFEST_FORMAT, id, cut: this.cut++, clusterId: this.calls.cluster.clusterId },
@@ -318,8 +322,8 @@ export class BackupWriter {
   }
 
   /**
-   * Notifies all nodes, because any replica may have to serve the log. If a node misses this, the cost is at most one
-   * more checkpoint.
+   * Requests that the nodes retain the logs that haven't been copied yet. All nodes get the request, because any
+   * replica may have to serve a log. If a node misses it, the cost is at most one more checkpoint.
    */
   private async keepLogs(): Promise<void> {
     const { calls, chains, copying } = this;

@@ -97,7 +97,7 @@ export class ClusterCalls {
     return [...followers.map(({ node }) => node), shard.leader];
   }
 
-  /** Returns hexadecimal digits. */
+  /** Returns a random id in hexadecimal. */
   randomId(bytes = 16): string {
     return toHex(this.admin.ports.entropy.bytes(bytes));
   }

@@ -10,7 +10,7 @@ import type { Target } from './target.js';
 
 const POLL_MS_MIN = 10;
 const POLL_MS_MAX = 250;
-/** This is many times longer than it takes to checkpoint the largest shard. */
+/** How long to wait for a checkpoint. This is many times longer than the largest shard needs. */
 const CHECKPOINT_MS_MAX = 1_800_000;
 
 type Page = ControlMethods['backupRead']['response'];
@@ -65,7 +65,7 @@ async function copyPages(
       offset += page.length;
       crc = target.adapters.crc32(page, crc);
       yield page;
-      // A checkpoint's cost to its node depends on the uncompressed size of the keys and values.
+      // Count the page's uncompressed size toward the rate limit, because that determines the node's work.
       pace.add(page.length * Math.max(1, dataBytes / fileBytes));
       await pace.throttle();
     }

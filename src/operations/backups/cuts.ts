@@ -19,14 +19,14 @@ import {
 } from './manifest.js';
 import { chooseManifest, missingFiles, requireKnownVersion, type Catalog, type Target } from './target.js';
 
-/** There is a gap between two cuts if the time between them exceeds both this many intervals and the minimum below. */
+/** The time between two cuts counts as a gap if it exceeds both this many archive intervals and `GAP_MS_MIN`. */
 const GAP_INTERVALS = 3;
 const GAP_MS_MIN = 10_000;
 
 export interface CutChoice {
-  /** The id of a backup or of one of its cuts. With `at`, any backup of the intended cluster. */
+  /** The id of a backup or of one of its cuts. If `at` is set too, this id only selects the cluster. */
   readonly backup?: string;
-  /** In milliseconds since 1970. */
+  /** The point in time to restore, in milliseconds since the epoch. */
   readonly at?: number;
 }
 
@@ -80,7 +80,7 @@ function cutsOfCluster(catalog: Catalog, clusterId: string): ListedCut[] {
     .sort((a, b) => a.cutMs - b.cutMs);
 }
 
-/** How long after its time a cut still represents the cluster's state. This is 0 for a backup without an archive. */
+/** For how many milliseconds after a cut `restore --at` still selects that cut. 0 for a backup without an archive. */
 export function coverageMsOf({ backup: { intervalMs } }: ListedCut): number {
   return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
 }
@@ -109,7 +109,10 @@ export function periodsIn(catalog: Catalog): { windows: Period[]; gaps: Period[]
   return { windows, gaps };
 }
 
-/** Defaults to the newest cut. If that cut is corrupt, this throws rather than silently using an older one. */
+/**
+ * Returns the cut that the user chose, or the newest cut by default. If the newest cut is corrupt, this throws rather
+ * than silently using an older one.
+ */
 export function chooseCut(
   target: Target,
   catalog: Catalog,
@@ -195,8 +198,8 @@ export async function suggestingIntactCuts<T>(catalog: Catalog, work: () => Prom
 }
 
 /**
- * Merges the cut's manifest with the earlier ones, so that each shard has its whole log. With a key, all of them must
- * be authentic.
+ * Merges the cut's manifest with the earlier ones, so that each shard has its whole log. With an encryption key, every
+ * manifest's HMAC must be valid.
  */
 export async function openCut(
   target: Target,
@@ -224,8 +227,8 @@ export async function openCut(
 }
 
 /**
- * The highest key version in the target. Includes later cuts and other clusters, which may have been restored from the
- * same cluster.
+ * The highest key version in any of the target's backups and cuts. Other clusters' backups count too, because those
+ * clusters may have been restored from the same original cluster.
  */
 export async function highestVersionIn(target: Target, catalog: Catalog, chosen: Manifest): Promise<number> {
   const newest = await mapConcurrently(catalog.manifests, async (backup) => {

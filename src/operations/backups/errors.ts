@@ -7,7 +7,7 @@ import {
 } from '../../base/index.js';
 import { UnknownCheckpointVersion } from '../../codec/index.js';
 
-/** Unlike cluster errors, these errors aren't worth retrying. */
+/** A problem with the target or its files. Unlike errors from the cluster, it isn't worth retrying. */
 export class TargetError extends QuorateError {
   constructor(code: ErrorReason, message: string, next: string) {
     super(code, message, { next });

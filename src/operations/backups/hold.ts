@@ -1,6 +1,6 @@
 /**
- * Keeps keys in their shards while a restore runs. Later hand-overs wait for the restore, and the restore waits for a
- * hand-over that was requested before it (docs/decisions/0115-changing-shards.md).
+ * The hold keeps keys in their shards while a restore runs. Later hand-overs wait for the restore, and the restore
+ * waits for a hand-over that was requested before it (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP, QuorateError } from '../../base/index.js';
 import type { ControlMethods } from '../../ports/index.js';
@@ -26,7 +26,10 @@ export class HandOverHold {
     this.id = calls.randomId();
   }
 
-  /** If `confirm` succeeds at the end of `work`, then `calls.shards` was accurate the whole time. */
+  /**
+   * Runs `work` under a hold. If `confirm` succeeds at the end of `work`, then `calls.shards` was accurate the whole
+   * time.
+   */
   static async during<T>(
     calls: ClusterCalls,
     onProgress: OnProgress,

@@ -12,7 +12,7 @@ import { corrupt, newerVersionError, olderFormatError } from './errors.js';
 export const MANIFEST_FORMAT = 3;
 export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Older formats had no random suffix. */
+/** Matches a backup id: a timestamp and a random suffix. The suffix is optional, because older formats had none. */
 const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z(?:-[0-9a-f]{8})?`;
 const DATA = String.raw`(?:\d+-\d+\.)?(?:meta|log|shard-\d+\.ckpt)`;
 /** Files with other names don't belong to us, and are never read or removed. */
@@ -40,8 +40,8 @@ export interface LogPart extends BackupFile {
 export interface ShardBackup extends ShardAtCut, Pick<CutShard, 'committed' | 'skipped'> {
   readonly checkpoint: BackupFile & LogPosition;
   /**
-   * The entries from the checkpoint to the cut. If the previous cut has the same checkpoint, the stored manifest omits
-   * that cut's parts.
+   * The log entries from the checkpoint to the cut. The stored manifest omits the parts that an earlier cut with the
+   * same checkpoint already lists.
    */
   readonly log: readonly LogPart[];
 }

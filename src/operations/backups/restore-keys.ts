@@ -127,7 +127,7 @@ interface LargeCollection {
   readonly kind: KeyRecordKind;
   readonly database: number;
   readonly ms: number;
-  /** Already has its final key. */
+  /** The collection, with the key under which it will be restored. */
   readonly item: Item;
 }
 
@@ -253,8 +253,9 @@ export class BatchWriter {
   }
 
   /**
-   * Returns false if the staging key was lost. There is one staging key per slot, so the first piece overwrites
-   * anything that a killed run left behind for this collection.
+   * Builds the collection piece by piece under a temporary staging key. Returns false if the staging key was lost.
+   * There is one staging key per slot, so the first piece overwrites anything that a killed run left behind for this
+   * collection.
    */
   private async writePieces({ slot, kind, database, ms, item }: LargeCollection): Promise<boolean> {
     const key = encodeUtf8(`${hashTagOf(slot)}quorate-restore`);

@@ -5,8 +5,8 @@ import type { RestoreState } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
 /**
- * A node that hasn't seen a change after this long is partitioned. Its commands fail at the leaders, which have seen
- * the change.
+ * How long to wait for all nodes to see a change to the record. A node that takes longer is partitioned. Skipping that
+ * node is safe, because the leaders have seen the change and reject its commands.
  */
 const SPREAD_MS_MAX = 10_000;
 const POLL_MS = 20;

@@ -150,7 +150,10 @@ async function replay(
   }
 }
 
-/** A prepared part hasn't changed anything yet. Apply it if its home shard had committed the transaction at the cut. */
+/**
+ * Completes the cross-shard transactions that were prepared but not yet applied in this shard at the cut. A transaction
+ * is applied if its home shard, which decides the outcome, had committed it by the cut.
+ */
 async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisitor['onPause']): Promise<void> {
   let { index } = shard;
   for (const name of shard.committed) {

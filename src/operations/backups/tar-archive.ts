@@ -10,8 +10,8 @@ const BLOCK_BYTES = 512;
 const HEADERS_BYTES_MAX = 16 * 1024;
 
 /**
- * A restore reads some files fully into memory. This limits each `meta` file, and the total of all manifests with the
- * same name.
+ * Limits the files that a restore reads fully into memory. The limit applies to each `meta` file on its own. Manifests
+ * with the same file name in different backups count together.
  */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
 const ENTRIES_MAX = 200_000;

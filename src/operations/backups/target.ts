@@ -36,7 +36,9 @@ export interface BackupAdapters {
   openStore(target: string): Promise<BackupStore>;
   readonly crc32: Crc32;
   readonly compressor: Compressor;
-  /** These two are needed to replay a log: one for its scripts, and one for a shard's cold keys. */
+  /**
+   * Replaying a log needs these two functions: `createSha1` for scripts, and `openColdStore` for a shard's cold keys.
+   */
   readonly createSha1: CreateSha1;
   openColdStore(): ColdStore & { close(): void };
 }
@@ -194,7 +196,7 @@ export class Target {
   }
 }
 
-/** Each part of a file has its own encryption key. */
+/** The name from which an encryption key is derived. It includes the offset, so each part of a file has its own key. */
 export function cipherNameOf({ name, offset }: Pick<BackupFile, 'name' | 'offset'>): string {
   return offset === undefined ? name : `${name}@${offset}`;
 }
@@ -259,8 +261,8 @@ export function requireKnownVersion(name: string, { clusterVersion }: Manifest):
 }
 
 /**
- * Returns null for an unencrypted backup. If a secret is given, the backup must be encrypted, because otherwise anyone
- * could have planted it.
+ * Returns the key that decrypts the backup, or null for an unencrypted backup. If a secret is given, an unencrypted
+ * backup is rejected, because anyone could have planted it.
  */
 export function keyFor(manifest: Manifest, secret: string | null): BackupKey | null {
   const { id, encryption } = manifest;

@@ -88,7 +88,10 @@ export class Claim {
     return this.former !== null && this.former.writer !== 0 && this.former.reason === this.reason;
   }
 
-  /** Includes the databases, because a resumed command deletes keys in them without asking again. */
+  /**
+   * The reason that is stored in the `readOnly` setting. It names the databases, so that only a command for the same
+   * databases can resume. A resumed command deletes keys in them without asking again.
+   */
   private get reason(): string {
     const { reason, choice } = this.options;
     return choice === null ? reason : `${reason} (database ${choice.from} into ${choice.to})`;
@@ -126,7 +129,10 @@ export class Claim {
     );
   }
 
-  /** A supervisor may restart a follower after the promotion, with --replace and on any machine. */
+  /**
+   * Prevents a promoted cluster from following again. A supervisor may restart `quorate follow` after the promotion,
+   * possibly with --replace and on another machine.
+   */
   private async refuseIfPromoted(): Promise<void> {
     const { former } = this;
     const isFollowing = former !== null && former.writer !== 0 && former.reason.startsWith(FOLLOWING);
@@ -179,7 +185,7 @@ export class Claim {
       ...options,
       writer: this.writer,
       isEmpty: this.isUnused,
-      // When merging, clients may delete keys.
+      // Don't sample keys when merging, because clients may delete them.
       sample: options.mode === 'merge' ? null : this.sample,
     }));
   }

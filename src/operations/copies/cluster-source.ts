@@ -3,7 +3,8 @@
  * missed is copied again.
  *
  * A copy works by slot range, so it can miss keys that a hand-over moves at the same time. The copy therefore counts as
- * complete only after a later probe shows that no such hand-over happened. Otherwise, all slots are copied.
+ * complete only after a later probe of the change feed shows that no such hand-over happened. Otherwise, all slots are
+ * copied.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';

@@ -15,7 +15,10 @@ const AOF_FIRST_BYTES = Buffer.from('*#f');
 /** A snapshot that a server has streamed, for example to `redis-cli --rdb -`, ends with this marker. */
 const END_MARKER = /^[0-9a-f]{40}$/;
 const END_MARKER_BYTES = 40;
-/** With this many hashed slots in use, a gap of this size practically never occurs by chance. */
+/**
+ * If keys occupy at least `USED_SLOTS_MIN` slots, a run of `SLOT_GAP_MIN` unused slots practically never occurs by
+ * chance.
+ */
 const USED_SLOTS_MIN = 500;
 const SLOT_GAP_MIN = SLOT_COUNT / 4;
 const AOF = 'it is an append-only file, or part of one';
@@ -40,7 +43,8 @@ export async function* entriesOf(
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
-    // Valkey can reuse a replication snapshot as an append-only file's base, so only the file name identifies a base.
+    // Reject the base file of an append-only file (AOF). Only its name identifies it, because Valkey can reuse a
+    // replication snapshot as the base.
     if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {

@@ -1,12 +1,13 @@
 /**
  * Keeps a target in sync with a source that keeps changing (docs/decisions/0058-import-and-follow.md).
  *
- * The source reports which keys have changed. The mirror reads their current values and writes them to the target. Each
- * read and its write finish before the next read starts, so an older value never replaces a newer one, and a key can
- * safely be reported any number of times.
+ * The mirror works in rounds. The source reports which keys have changed, and each round reads their current values and
+ * writes them to the target. Each read and its write finish before the next read starts, so an older value never
+ * replaces a newer one, and a key can safely be reported any number of times.
  *
  * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, large
- * collections are copied together, with pauses in between. Only the rounds that copy them count as progress.
+ * collections are copied together, with pauses in between. A round that skips a changed large collection doesn't count
+ * as progress.
  */
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
@@ -43,8 +44,8 @@ export interface Source {
   /** The position up to which all changes have been reported to the mirror. Null while that is unknown. */
   progress(): SourceProgress | null;
   /**
-   * After this call, progress must not depend on changes that may have been missed. Sources with a reliable feed omit
-   * this method.
+   * Called when a promotion is waiting. A source whose feed can miss changes must then scan its keys again before it
+   * reports more progress. Sources with a reliable feed omit this method.
    */
   recheck?(): void;
 }
@@ -163,7 +164,10 @@ export class Mirror {
     }
   }
 
-  /** Gives scans as much work as the changes got, so that neither starves. */
+  /**
+   * Advances each scan by about `keyCount` keys, the number of changed keys in this round, so that neither scans nor
+   * changes starve.
+   */
   private async advanceScans(keyCount: number): Promise<void> {
     let done = 0;
     for (const [name, scan] of this.scans) {

@@ -10,7 +10,7 @@ const EXPIRES_AT_MS_MAX = 2 ** 52;
 export const DATABASES = Array.from({ length: 16 }, (_, database) => database);
 export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
 
-/** Both are inclusive. */
+/** A range of slots that includes both `firstSlot` and `lastSlot`. */
 export interface SlotRange {
   readonly firstSlot: number;
   readonly lastSlot: number;

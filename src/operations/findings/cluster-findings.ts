@@ -119,8 +119,8 @@ function* checkSettings(
 type Settings = Readonly<Record<string, string | number>>;
 
 /**
- * Finds node settings that must be the same on all nodes but aren't. With leases enabled, a leader could then serve
- * stale reads (docs/decisions/0007-reads.md).
+ * Finds node settings that must be the same on all nodes but aren't. With leases enabled, such a mismatch could let a
+ * leader serve stale reads (docs/decisions/0007-reads.md).
  */
 export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   const reports = nodes.flatMap(({ id, status }) => {
@@ -322,8 +322,8 @@ export function addressTaken(
 }
 
 /**
- * The shards without quorum that have a replica on the node. That replica may be the only copy, so the node must not be
- * removed.
+ * Names the shards that have lost their quorum and have a replica on the node. That replica may be the only copy, so
+ * the node must not be removed.
  */
 function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | null {
   return namesOf(
@@ -331,7 +331,7 @@ function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | nu
   );
 }
 
-/** `node remove` is rejected if too few nodes would remain. */
+/** The advice to add a node first, if `node remove` would be rejected because too few nodes would remain. */
 function replacementFirst({ id }: NodeInfo, { nodes, replicas }: ClusterResponse): string {
   const others = nodes.filter((other) => other.state === 'up' && other.id !== id).length;
   return others < replicas ? 'start a replacement with --join and then ' : '';

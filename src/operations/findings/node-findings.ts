@@ -20,7 +20,7 @@ const CORRECT_ADDRESS =
 
 export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Finding[] {
   const weak = cluster && findWeakShards(cluster);
-  // In these cases, a node that isn't ready is waiting for something that already has a finding.
+  // A missing coordinator, quorum or leader already has a finding, and explains why nodes aren't ready.
   const isExplained = weak === null || weak.lost.length + weak.leaderless.length > 0;
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   return nodes.flatMap((node) => {
@@ -188,7 +188,7 @@ function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): 
 }
 
 const LOG_WRITE_SECONDS_MAX = 0.1;
-/** The first failure is repaired in place, and may never recur. */
+/** A disk is reported after this many failures. The first failure is repaired in place, and may never recur. */
 const FAILURES_MIN = 2;
 
 /**

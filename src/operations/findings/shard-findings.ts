@@ -73,7 +73,8 @@ function findOtherOwnership(
 }
 
 /**
- * Reports the latest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved.
+ * Reports the request at which a shard's replica halted. If replicas halted at different requests, it reports the
+ * latest request, because the other replicas are rebuilt once that one is resolved.
  */
 function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const replicas = nodes.flatMap((node) =>
@@ -119,7 +120,8 @@ function withoutMajority(
   const homes = new Set(lost.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
   const away = members.filter(({ id, isAlive }) => homes.has(id) && !isAlive).map(({ id }) => id);
   const running = away.filter((id) => nodes.some((node) => node.id === id && node.status?.nodeId === id));
-  // These nodes have the missing replicas. Recovering without them would lose data over a mere connection problem.
+  // These nodes have the missing replicas and are running, but the cluster can't reach them. Recovering without them
+  // would lose data over a mere connection problem.
   if (running.length > 0)
     return problem(
       'shards_lost',

@@ -134,7 +134,10 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
   });
 }
 
-/** Reports `MULTI` transactions that spanned several shards on `fast` listeners, since their clients probably expect them to be atomic. */
+/**
+ * Reports `MULTI` transactions that spanned several shards on listeners with `transactions=fast`. They weren't atomic,
+ * although their clients probably expect them to be.
+ */
 export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   const total = nodes.reduce(
     (sum, { metrics }) => sum + (metrics?.sum('cross_shard_transactions_total') ?? 0),

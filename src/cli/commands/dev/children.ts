@@ -31,7 +31,7 @@ export class NodeProcess {
   readonly pid: number;
   /** The arguments that start this node. */
   readonly words: readonly string[];
-  /** Null while the process runs. */
+  /** How the process exited. Null while it runs. */
   ending: Ending | null = null;
   private readonly process: ChildProcess;
   private readonly ended: Promise<Ending>;
@@ -50,7 +50,7 @@ export class NodeProcess {
     this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
       ...launcher.platform.DETACHED,
       stdio: ['pipe', log, log],
-      // The nodes share the machine's memory.
+      // Passes the number of nodes, because they share the machine's memory.
       env: { ...environmentWithoutTls(), QUORATE_NODES_HERE: String(others.length + 1) },
     });
     closeSync(log);

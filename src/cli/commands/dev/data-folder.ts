@@ -1,7 +1,10 @@
 /**
- * A local cluster's directory. It contains the cluster's shape (`dev-settings.json`, which also marks the directory as
- * belonging to `quorate dev`), the list of running nodes (`dev.json`, which exists only while the cluster is ready),
- * and a data directory and a log for each node. Files are replaced atomically.
+ * A local cluster's directory. It contains a data directory and a log for each node, and two files that are replaced
+ * atomically:
+ *
+ * - `dev-settings.json` has the cluster's shape (its numbers of nodes, shards and replicas). It also marks the
+ *   directory as belonging to `quorate dev`.
+ * - `dev.json` lists the running nodes. It exists only while the cluster is ready.
  */
 import {
   existsSync,

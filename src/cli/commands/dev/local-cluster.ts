@@ -56,7 +56,7 @@ const INIT_WAIT_MS = 30_000;
 const INIT_DEADLINE_MS = 60_000;
 /** If startup takes longer than this, print what it is waiting for. */
 const PROGRESS_MS = 2_000;
-/** The ports that the processes of one server may need. */
+/** The most ports that one server's processes can need. */
 const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
 const OTHER_FOLDER = 'choose a different directory with --data DIR';
 
@@ -253,7 +253,7 @@ class LocalCluster {
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       if (!isAccessError(error)) return null; // not listening yet, or still starting
-      // Users have been added since the cluster was created. The readiness endpoint needs no login.
+      // Access was denied, so users have been added since the cluster was created. Use `/readyz`, which needs no login.
       const ready = (await this.deps.readPage(node.addresses.http, '/readyz')) !== null;
       return { clusterId: 'unknown', nodeId: node.number, ready, missing: [], json: '{}' };
     }
@@ -323,15 +323,15 @@ class LocalCluster {
   }
 
   /**
-   * Shards may have been split or merged since the cluster was created. If the status needs a login, it lists no
-   * shards.
+   * The current number of shards, which splits and merges may have changed. Falls back to the initial number if the
+   * status isn't available because it needs a login.
    */
   private shardCount(status: StatusResponse | undefined): number {
     const { shards } = (status ? parseStatus(status) : {}) as { shards?: { slots: [number, number] }[] };
     return shards?.filter(({ slots: [first, last] }) => first <= last).length ?? this.shape.shards;
   }
 
-  /** The cluster counts each process as a node. */
+  /** Prints a note if the servers run several processes, because the cluster counts each process as a node. */
   private printProcesses(status: StatusResponse | undefined): void {
     const { nodes = [] } = (status ? parseStatus(status) : {}) as { nodes?: { state: string }[] };
     const processes = nodes.filter(({ state }) => state === 'up').length;

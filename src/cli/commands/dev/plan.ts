@@ -5,7 +5,7 @@ import path from 'node:path';
 export const DEV_LISTENERS = ['grpc', 'peer', 'resp', 'moved', 'http'] as const;
 export type DevListener = (typeof DEV_LISTENERS)[number];
 
-/** The shape can't be changed once the data directory exists. */
+/** A local cluster's size. It can't be changed once the data directory exists. */
 export interface ClusterShape {
   readonly nodes: number;
   readonly shards: number;

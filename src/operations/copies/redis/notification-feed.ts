@@ -12,7 +12,10 @@ import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SETTING = 'notify-keyspace-events';
 const UNNOTIFIED = ['cmdstat_flushall', 'cmdstat_flushdb', 'cmdstat_swapdb'];
-/** Scans that make up for unverified notifications are at least this far apart, and take at most a tenth of the time. */
+/**
+ * If notifications may be incomplete, the keys are scanned again periodically. These scans are at least this far apart,
+ * and take at most a tenth of the time.
+ */
 const RESCAN_MS_MIN = 30_000;
 const RESCAN_FACTOR = 10;
 const CHANNEL = /^__key(event|space)@(\d+)__:/;
@@ -23,7 +26,7 @@ export class NotificationFeed implements ServerFeed {
   /** The call counts of the commands that send no notifications. */
   private unnotified = '';
   private isScanDue = true;
-  /** When `recheck` was last called. Only a scan that starts later satisfies it. */
+  /** When `recheck` was last called. Only a scan that starts after this time counts as the recheck. */
   private recheckedAtMs = 0;
   /** When the last scan started, and when it was last seen running. */
   private scan = { beganMs: 0, runningMs: 0 };

@@ -39,7 +39,10 @@ export class RedisServers {
   private readonly clocks = new Map<string, number | null>();
   private readonly addressOfSlot = new Array<string>(SLOT_COUNT);
   private readonly connections = new Map<string, Promise<RedisConnection>>();
-  /** PEXPIRETIME, added in Redis 7, is exact no matter how long the reply takes. */
+  /**
+   * Whether the server has PEXPIRETIME (Redis 7). Unlike a relative TTL, its result doesn't depend on the reply's
+   * delay.
+   */
   private hasExpireTime = true;
 
   private constructor(
@@ -175,7 +178,7 @@ export class RedisServers {
       [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
     ]);
     const all = await inDatabase(connection, database, commands);
-    // The target has keys in a database that doesn't exist on the source.
+    // The source has no such database, so report these keys (which the target has) as missing.
     if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
     const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
     const nowMs = Math.floor(this.nowMs());
@@ -229,7 +232,7 @@ export class RedisServers {
   }
 }
 
-/** The entry's value is a DUMP payload. */
+/** Decodes an entry whose value is a DUMP payload. */
 function entriesOfDump(entry: SourceEntry): SourceEntry[] {
   try {
     const entries =
@@ -327,7 +330,7 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
 }
 
 interface Census {
-  /** NaN if the server doesn't report it. */
+  /** The number of keys in the database. NaN if the server doesn't report it. */
   readonly keys: number;
   /** Keys that DBSIZE may count but SCAN hides, because a replica keeps expired keys until its primary deletes them. */
   readonly hidden: number;

@@ -19,7 +19,9 @@ export interface ReplicationPosition {
   readonly id: string;
   /** The number of stream bytes read so far. */
   readonly offset: number;
-  /** The stream names a database only when it changes. */
+  /**
+   * The currently selected database. It must be saved, because the stream sends SELECT only when the database changes.
+   */
   readonly database: number;
 }
 
@@ -29,7 +31,7 @@ export class ReplicationFeed implements ServerFeed {
   private offset: number;
   private database: number;
   private isStreaming = false;
-  /** The server's replication offset at each of these times, oldest first. */
+  /** Samples of the server's replication offset, each with the time at which it was taken, oldest first. */
   private probes: { readonly offset: number; readonly atMs: number }[] = [];
 
   private constructor(
@@ -102,7 +104,7 @@ export class ReplicationFeed implements ServerFeed {
     if (!this.isStreaming) return;
     // The server disconnects a silent replica, and starts streaming only after the first ACK.
     this.connection.send([['REPLCONF', 'ACK', String(this.offset)]]);
-    // A replica that has lost its primary doesn't have all writes either.
+    // If the server is a replica that has lost its primary, it may be missing writes, so its offset proves nothing.
     if (info.get('master_link_status') === 'down') return;
     if (this.probes.length < PROBES_MAX)
       this.probes.push({ offset: Number(info.get('master_repl_offset')), atMs });
