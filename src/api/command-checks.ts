@@ -1,6 +1,6 @@
 /**
- * Steps that the Redis front end and the generic gRPC and HTTP call share before a command runs: size and shard checks,
- * error texts, and recording who ran the command.
+ * The steps that run before a command, whether it comes from a Redis client or from the generic call of gRPC and HTTP:
+ * size and shard checks, error texts, and recording who ran the command.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
 import { decodeUtf8, PlacementHint, SLOT_COUNT, type MonoMs, type Slot } from '../base/index.js';
@@ -17,7 +17,9 @@ import {
   type KeySpec,
 } from '../kv/index.js';
 
-/** An argument can always be this long, so that names and keys are accepted however small `limits.valueBytesMax` is. */
+/**
+ * Arguments up to this size are always accepted, so that names and keys work even if `limits.valueBytesMax` is tiny.
+ */
 const ARGUMENT_BYTES_FLOOR = 64 * 1024;
 /** How much longer a DUMP payload can be than its value, for the type, length, version and checksum. */
 export const DUMP_OVERHEAD_BYTES = 16;
@@ -70,10 +72,10 @@ export function writesToOtherShard(
   return gateway.shardOf(targetSlot) !== gateway.shardOf(slotAt(gateway, database, args, 1));
 }
 
-// Error texts. Each character is one byte.
+// Error texts. Each character in them stands for one byte of the reply.
 
 export const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several shards; nothing was applied';
-/** Redis Cluster's text. */
+/** The text that Redis Cluster uses for this error. */
 export const SEVERAL_SLOTS = "CROSSSLOT Keys in request don't hash to the same slot";
 
 /** Appends a hint on how to put the command's keys in one shard. */
@@ -131,7 +133,10 @@ export function noPermissionText(command: Command, verdict: number): string {
 
 // Audit and deletion records.
 
-/** This is more keys than fit in an audit trail line, so a line with omitted keys is always marked as truncated. */
+/**
+ * The maximum number of keys collected for one audit trail line. It is more than a line can hold, so if any keys are
+ * left out here, the line is always marked as truncated.
+ */
 const AUDITED_KEYS_MAX = 2049;
 const DETAIL_BYTES_MAX = 256;
 

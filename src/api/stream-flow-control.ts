@@ -19,7 +19,10 @@ import type { Clock, Timers } from '../ports/index.js';
 
 /** Reading pauses when a stream has this many pending commands. */
 export const PENDING_COMMANDS_MAX = 10_000;
-/** The limit on the size of those commands. A single larger command is accepted if nothing else is pending. */
+/**
+ * Reading also pauses when the pending commands reach this total size. A single larger command is accepted if nothing
+ * else is pending.
+ */
 export const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 /** Reading pauses when the client has more than this many bytes of unread replies. */
 export const UNSENT_BYTES_PAUSE = 1024 * 1024;
@@ -161,8 +164,9 @@ export class StreamFlowControl {
 }
 
 /**
- * The work budget of all streams in one turn, where each command costs its size plus `COMMAND_WORK_BYTES`. That is
- * about 10 ms. The rest waits for the next turn, so that a flood of commands delays neither votes nor heartbeats.
+ * The work budget that all streams share in one event loop turn. Each command costs its size plus `COMMAND_WORK_BYTES`,
+ * and the whole budget takes about 10 ms. Further commands wait for the next turn, so that a flood of commands doesn't
+ * delay Raft votes and heartbeats.
  */
 const TURN_WORK_BYTES = 1024 * 1024;
 const COMMAND_WORK_BYTES = 1024;
@@ -198,8 +202,8 @@ export interface StreamTurnsDeps {
  */
 export class StreamTurns {
   /**
-   * True if this turn directly follows one event. Other events that have already happened, such as a disconnect,
-   * haven't been seen yet.
+   * True during an early turn, which runs right after the event that delivered a result. The event loop hasn't yet
+   * reported other events that may already have happened, such as a disconnect.
    */
   isEarlyTurn = false;
   /** The streams for the next turn and for the current turn. The two lists are swapped. */
@@ -228,7 +232,7 @@ export class StreamTurns {
     });
   }
 
-  /** Gives the stream one turn, in the next turn of the event loop. */
+  /** Lets the stream run once, in the next turn of the event loop. */
   schedule(stream: TurnTaker): void {
     if (stream.isTurnScheduled) return;
     stream.isTurnScheduled = true;

@@ -84,7 +84,7 @@ export class BatchCall implements ResultSink {
   private startedMs: MonoMs = 0;
   private deadline: MonoMs = 0;
   private readFlags = 0;
-  /** Taken from the call's metadata, unless the request header has a `traceparent`. */
+  /** The call's trace context. It comes from the request header's `traceparent`, or else from the call's metadata. */
   traceParent = '';
   private span: Span | null = null;
   private knownId = '';
@@ -107,7 +107,10 @@ export class BatchCall implements ResultSink {
     return this.commands.size;
   }
 
-  /** Throws `MalformedMessage`, in which case nothing has been submitted. */
+  /**
+   * Starts the call. Throws `MalformedMessage` if the request can't be parsed, in which case nothing has been
+   * submitted.
+   */
   start(bytes: Uint8Array, callMs: number): void {
     this.startedMs = this.deps.clock.monoMs();
     if (this.method === 'BatchGet') this.startGet(bytes, callMs);

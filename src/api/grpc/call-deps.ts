@@ -10,14 +10,14 @@ import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 
 // Fixed limits. The limits on unread results and pending operations are in stream-flow-control.ts.
 
-/** A stream's response is sent as soon as it reaches this size, without waiting for the end of the turn. */
+/** A stream's response is sent as soon as it reaches this size, without waiting for the end of the event loop turn. */
 export const RESPONSE_BYTES_FLUSH = 256 * 1024;
 /**
  * The maximum number of keys or operations in a batch. Even if all of them fail, the errors fit within the smallest
  * message size limit.
  */
 export const BATCH_OPERATIONS_MAX = 4096;
-/** The overhead of a message that carries one large value. */
+/** The space that is reserved in a message for everything other than its values. */
 export const MESSAGE_MARGIN_BYTES = 1024;
 /** Changes to the shard map are collected for this long before the map is sent to its watchers. */
 export const MAP_CHANGE_DELAY_MS = 50;
@@ -39,9 +39,9 @@ export interface GrpcLimits {
 /** The node's slow log. */
 export interface SlowOperationLog {
   isSlow(durationMs: number): boolean;
-  /** Whether to keep the key of an operation that starts now. Keys are kept only while operations are slow. */
+  /** Whether to keep the key of an operation that starts now. Keys are kept only for a while after a slow operation. */
   remembersKeys(nowMs: MonoMs): boolean;
-  /** `key` is null if it was not kept. */
+  /** Reports a slow operation. `key` is null if the key was not kept. */
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void;
 }
 

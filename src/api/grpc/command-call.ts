@@ -66,7 +66,7 @@ import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REFUSALS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
 import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
 
-/** This limit exceeds every command name's length, and is also how much of a name an error message quotes. */
+/** A command name is cut off at this length. No real name is that long, and error messages quote no more than this. */
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
 const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');
@@ -81,7 +81,7 @@ export class CommandCall implements CallCounts {
   key: Uint8Array = EMPTY_BYTES;
   keyAt = 0;
   isWrite = false;
-  /** True if the client routed the operation by something other than `key`. It must then not be submitted. */
+  /** True if the client chose the shard by a key other than `key`. Such a call must not be submitted. */
   isMisrouted = false;
   /** The slot of the first key, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
@@ -114,8 +114,8 @@ export class CommandCall implements CallCounts {
   }
 
   /**
-   * Encodes the command into `w`, which must be empty. Returns null if it may be submitted. `headerFlags` apply only to
-   * writes.
+   * Encodes the command into `w`, which must be empty. Returns why it is rejected, or null if it may be submitted.
+   * `headerFlags` apply only to writes.
    */
   encodeCommand(
     w: ByteWriter,
@@ -179,8 +179,8 @@ export class CommandCall implements CallCounts {
   }
 
   /**
-   * Decodes the result `bytes[start, end)` into `deps.outcome`, as a `Reply` or as a failure if the cluster didn't run
-   * the command.
+   * Decodes the result `bytes[start, end)` into `deps.outcome`. The outcome is a `Reply` if the cluster ran the
+   * command, and otherwise a failure.
    */
   readResult(bytes: Uint8Array, start: number, end: number): void {
     const { outcome } = this.deps;
@@ -192,7 +192,8 @@ export class CommandCall implements CallCounts {
       if (tag === Tag.error) this.putError(w, errorTextOf(new ByteReader(bytes, start + 1, end)));
       else this.putReply(w, new ByteReader(bytes, start, end));
     } catch (error) {
-      // A client that reuses a sequence gets the first write's result, which may come from a script.
+      // A client that reuses a sequence number gets the result of the first write with that number. That write may have
+      // been a script, whose result can't be converted here.
       if (!(error instanceof UnexpectedResult) || !this.isWrite) throw error;
       return outcome.refuse(SEQUENCE_REUSED);
     }
@@ -234,7 +235,7 @@ export class CommandCall implements CallCounts {
         w.u8(ReplyTag.real);
         return w.double(readDouble(r));
       case Tag.bytes: {
-        // Creating a view of each element would stall the node on a long reply.
+        // Copy straight from the buffer. Creating a view of each element would stall the node on a long reply.
         const length = r.u32();
         r.skip(length);
         this.hits++;
@@ -308,7 +309,7 @@ function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments
   return argumentsFrom(new EncodedArguments().read(w.buffer, 0, w.length), 1);
 }
 
-/** Returns null if the message is empty. */
+/** Returns a `TOO_LARGE` rejection with this message, or null if the message is empty. */
 function tooLarge(message: string): Refusal | null {
   return message === '' ? null : { reason: 'TOO_LARGE', message };
 }
@@ -327,7 +328,8 @@ function notCallableText({ name, id, categories }: Command): string {
  * Whether the error is the command's own reply. Other errors concern the cluster, and clients may retry some of them.
  */
 function isReply(error: KvError): boolean {
-  // If a lost reply were reported as a failure, the SDK would retry until its deadline.
+  // A lost reply counts as the command's own reply. If it were reported as a failure, the SDK would retry until its
+  // deadline.
   return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REFUSALS[error]?.reason);
 }
 
@@ -338,8 +340,8 @@ function errorTextOf(r: ByteReader): string {
 }
 
 /**
- * Converts an error text from one character per byte to the UTF-8 that protobuf requires. Like Redis, it replaces line
- * breaks.
+ * Converts an error text that has one character per byte to the UTF-8 that protobuf requires. As in Redis, line breaks
+ * are replaced by spaces.
  */
 function fromByteText(text: string): string {
   return decodeUtf8(Uint8Array.from(text, (character) => character.charCodeAt(0))).replace(/[\r\n]/g, ' ');

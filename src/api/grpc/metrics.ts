@@ -25,8 +25,7 @@ export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
 };
 
 /**
- * Which cache metrics each kind of operation counts toward. For a generic call, the command's definition determines
- * this.
+ * Which cache metrics each kind of operation counts toward. A generic call takes this from its command's definition.
  */
 const CACHE_USES: Readonly<Partial<Record<OperationKind, CacheUse>>> = {
   [OperationKind.get]: 'get',

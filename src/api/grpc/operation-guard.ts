@@ -70,7 +70,10 @@ export class OperationGuard {
     return this.access.correlationIds.of(traceParent);
   }
 
-  /** Call this before checking a unary call, a watch or a pipelined operation. Its checks share one work budget. */
+  /**
+   * Call this before checking a unary call, a watch or a pipelined operation. It resets the work budget for pattern
+   * matching, which all checks of one request share.
+   */
   beginChecks(): void {
     this.budget.reset();
   }
@@ -82,8 +85,8 @@ export class OperationGuard {
   }
 
   /**
-   * Checks an operation whose key is in `bytes`. Returns null if it may run, in which case it has been charged to the
-   * quota.
+   * Checks an operation whose key is in `bytes`, and charges it to the user's quota. Returns why it is rejected, or
+   * null if it may run.
    */
   admit(request: Correlated, op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { kind, keyStart, keyEnd } = op;
@@ -143,7 +146,7 @@ export class OperationGuard {
     return refusal;
   }
 
-  /** Returns null if the user has permission. */
+  /** Checks the user's permission for a single-key operation. Returns null if the operation is allowed. */
   check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     const { command, uses } = PERMISSIONS[kind as KeyKind];

@@ -86,7 +86,7 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'SESSIONS_FULL',
     message: "the shard's session table is full: retry later, or send the write without a session",
   },
-  // This isn't SESSIONS_FULL, because the SDK would then resend the write without a session.
+  // The reason isn't SESSIONS_FULL, because that would make the SDK resend the write without a session.
   [KvError.repliesFull]: {
     reason: 'OVERLOADED',
     message: 'the shard cannot store any more replies; try again',
@@ -142,7 +142,10 @@ export class UnexpectedResult extends Error {}
  * one instance, which holds the most recently decoded outcome. The value is stored as a position in the result's bytes.
  */
 export class OperationOutcome {
-  /** Null if the operation succeeded. The fields below are then valid, except for `message` and `suggestedLeader`. */
+  /**
+   * Why the operation failed, or null if it succeeded. `message` and `suggestedLeader` apply to a failure, and all
+   * other fields apply to a success.
+   */
   failure: ErrorReason | null = null;
   message = '';
   /** After a failure, the node to try instead, or 0 if unknown. */
@@ -150,8 +153,8 @@ export class OperationOutcome {
   found = false;
   applied = false;
   /**
-   * The value is `bytes[valueStart, valueEnd)`, and is valid as long as the result's bytes are. Null if there is no
-   * value.
+   * The buffer that holds the value, or null if there is no value. The value is `bytes[valueStart, valueEnd)`, and
+   * stays valid as long as the result's bytes do.
    */
   bytes: Uint8Array | null = null;
   valueStart = 0;
@@ -180,7 +183,8 @@ export class OperationOutcome {
       try {
         this.readAnswer(kind, flags, tag, reader);
       } catch (error) {
-        // The client chooses sequences, and if it reuses one, the session returns the first result stored for it.
+        // A client that reuses a sequence number gets the result of the first write with that number, which may have
+        // been a different kind of write.
         if (!(error instanceof UnexpectedResult) || kind === OperationKind.get) throw error;
         this.refuse(SEQUENCE_REUSED);
         return;
@@ -326,7 +330,10 @@ function expectInt(tag: number, reader: ByteReader): number | bigint {
   return reader.safeI64();
 }
 
-/** If a sequence is reused, this can be any number that the client's earlier increment returned. */
+/**
+ * Reads an integer, and checks its range. A client that reuses a sequence number may get the result of its earlier
+ * increment here, which can be any number.
+ */
 function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
   const value = Number(expectInt(tag, reader));
   if (!Number.isSafeInteger(value) || value < min) throw new UnexpectedResult(`${value} is out of range`);
@@ -350,7 +357,10 @@ function retryAfterMs(reason: ErrorReason): number {
   return RETRY_AFTER[reason] ?? RETRY_AFTER_MS;
 }
 
-/** The shard of an operation that wasn't submitted, or that arrived before the shard map was known. */
+/**
+ * Used in place of a shard ID for an operation that wasn't submitted, that spans multiple shards, or that arrived
+ * before the shard map was known.
+ */
 export const NO_SHARD = -1;
 
 /**

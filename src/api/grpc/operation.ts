@@ -121,9 +121,9 @@ const BAD_CONSISTENCY = invalid('unknown consistency level');
 /**
  * Validates a request header. Returns why its operations are rejected, or null if they may run.
  *
- * Ignoring an invalid header would break a guarantee. A client that sends only some session fields expects its writes
- * to be applied at most once, which requires all of them. An unknown consistency level may be stricter than the known
- * ones.
+ * Ignoring an invalid header would break a guarantee. A client that sends only some of the session fields expects its
+ * writes to be applied at most once, but that requires all of the fields. And an unknown consistency level may be
+ * stricter than any level that this node supports.
  *
  * @param hasSequences True if each operation has its own sequence.
  */
@@ -283,7 +283,8 @@ export function encodeWithSession(
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
       : encodeOwn(inSession ? HeaderFlag.session : 0);
-  // A generic call reserves no space for the session if its command is a read, and is empty if it won't be submitted.
+  // There are two cases in which a generic call has no session fields to fill in: its command is a read, or it won't be
+  // submitted and `scratch` is empty.
   if (refusal !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
     return refusal;
   sessionFields.session = header.session;

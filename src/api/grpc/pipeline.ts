@@ -74,7 +74,7 @@ const TOO_MUCH_UNREAD: Refusal = {
 /** What a stream needs from its server in addition to `CallDeps`. */
 export interface PipelineDeps extends CallDeps {
   readonly turns: StreamTurns;
-  /** Returns null if the cluster version doesn't support sessions. */
+  /** Grants a new session, which is sent to the client with the next response. */
   grantSession(): SessionMessage | null;
   onClosed(pipeline: Pipeline): void;
 }
@@ -82,14 +82,19 @@ export interface PipelineDeps extends CallDeps {
 /** The token of an operation that wasn't submitted. */
 const NO_TOKEN = -1;
 
-/** Reading the clock is expensive compared to a small operation, so small operations are timed in groups. */
+/**
+ * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
+ */
 const QUICK_OPERATIONS_PER_TIMING = 32;
 const QUICK_BYTES_MAX = 4096;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
 export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
-  /** This stream's pending operations, which determine the ordering of new ones. The gateway maintains the counts. */
+  /**
+   * The counts of this stream's pending operations. The gateway maintains them, and uses them to keep the stream's
+   * operations in order.
+   */
   readonly unanswered = new PendingCounts();
   readonly divides = 'atomic';
   isTurnScheduled = false;
@@ -106,7 +111,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
    * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
    */
   private inbox: Uint8Array[] = [];
-  /** True if reading stopped only because the turn's work budget was used up. */
+  /** True if reading stopped only because this event loop turn's work budget was used up. */
   private waitsForTurn = false;
   private isInMessage = false;
   private nowMs: MonoMs = 0;
@@ -114,7 +119,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** The pending transactions, scans, clears and generic calls, by token. */
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
-  /** The sinks of the pending cross-shard operations. */
+  /** The result sinks of the pending cross-shard operations (see `submitAtomic`). */
   private readonly atomicSinks = new Set<ResultSink>();
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
@@ -139,7 +144,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private wantsSession = false;
   /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
-  /** The shard of the latest operation since the last response. The SDK sends each shard's operations together. */
+  /**
+   * The shard of the latest operation since the last response. The SDK sends each shard's operations together, so this
+   * saves most leader lookups.
+   */
   private lastShard = NO_SHARD;
 
   constructor(
@@ -354,8 +362,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /**
-   * Gives the operation its own sink. Otherwise the gateway would hold back the stream's later operations until it
-   * finishes, and one stream serves all callers of an SDK client.
+   * Submits a cross-shard operation with its own result sink. If it used the stream's sink, the gateway would hold back
+   * the stream's later operations until it finished. That would delay every caller of the SDK client, because they all
+   * share this stream.
    */
   private submitAtomic(token: number, span: Span | null | undefined): void {
     const { gateway, scratch } = this.deps;
@@ -370,7 +379,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, this.readFlags, span);
   }
 
-  /** Whether this node's map can determine if the operation's keys are in one shard. If not, the shard decides. */
+  /**
+   * Whether this node's shard map can be used to check that the operation's keys are all in one shard. If not, the
+   * shard makes that check.
+   */
   private get hasSameRoute(): boolean {
     const { shard, isResolve, header } = this.reader;
     const { version, routingVersion } = this.deps.directory.map();
@@ -383,13 +395,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    // A misrouted call has no encoded command. Resolving it gives the same result as its first attempt.
+    // A misrouted call has no encoded command, so it skips this check. A request to resolve it gets the same result as
+    // its first attempt did.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? refusalOfRouting(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
-    // Without a key, the shard couldn't detect that the client's map is outdated.
+    // An operation on all keys names no key, so the shard can't detect that the client's map is outdated. Check here.
     const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
     return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.routingVersion ? OLD_MAP : null;
   }
@@ -491,10 +504,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
-    // A short reply takes no more space than the error that would replace it.
+    // A short reply is always sent, because it takes no more space than the error that would replace it.
     const isShortReply = call !== null && valueBytes <= MESSAGE_MARGIN_BYTES;
     if (isTooLarge || (!isShortReply && this.hasNoRoomFor(valueBytes))) {
-      // Returning an error would imply that the write had no effect.
+      // A write still succeeds, without its value. Returning an error would imply that the write had no effect.
       if (call?.isWrite === true) call.dropReply();
       else if (outcome.applied) outcome.succeed(true, null);
       else outcome.refuse(isTooLarge ? RESULT_TOO_LARGE : TOO_MUCH_UNREAD);
@@ -520,9 +533,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /**
-   * A value's size is known only after it has been read. By then, thousands of values may arrive in one turn, faster
-   * than any client can read them. Values beyond the limit are rejected individually, so that the stream and its other
-   * operations continue.
+   * Whether a value must be rejected because the client has too many unread results. Pausing the stream isn't enough,
+   * because a value's size is known only after it has been read. By then, thousands of values may be arriving in one
+   * turn, faster than any client can read them. Rejecting values individually lets the stream and its other operations
+   * continue.
    */
   private hasNoRoomFor(valueBytes: number): boolean {
     if (valueBytes === 0) return false;
@@ -634,7 +648,7 @@ class PendingOperations {
     return this.flags[token] as number;
   }
 
-  /** `NO_SHARD` when the shard map was not known. */
+  /** Returns the operation's shard, or `NO_SHARD` if it spans multiple shards or the shard map was not known. */
   shardOf(token: number): number {
     return this.shards[token] as number;
   }

@@ -334,8 +334,8 @@ interface WaitingCall {
 }
 
 /**
- * Starts large unary calls, such as batches, within each turn's work budget. Calls that exceed it are queued for later
- * turns.
+ * Starts large unary calls, such as batches, as long as the event loop turn's work budget lasts. The remaining calls
+ * are queued for later turns.
  */
 class LargeCalls implements TurnTaker {
   isTurnScheduled = false;

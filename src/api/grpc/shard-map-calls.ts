@@ -44,7 +44,7 @@ export interface ShardMapDeps {
 
 export class ShardMapCalls {
   private readonly watchers = new Set<Watcher>();
-  /** Cleared by a change, and encoded again on demand. */
+  /** The encoded map. It is cleared when the map changes, and encoded again on demand. */
   private encoded: Uint8Array | null = null;
   private routingVersion = 0;
   private isSendScheduled = false;
@@ -87,7 +87,7 @@ export class ShardMapCalls {
     for (const watcher of this.watchers) watcher.isStale = true;
     const routingVersion = this.deps.directory.map().routingVersion;
     if (routingVersion !== this.routingVersion) {
-      // Clients hold their calls for the moved keys until they have this map.
+      // Send this map immediately, because clients hold back their calls for the moved keys until they have it.
       this.routingVersion = routingVersion;
       for (const watcher of this.watchers) watcher.sendNewest();
     }
@@ -133,7 +133,7 @@ class Watcher implements MessageStreamHandler {
    */
   sendNewest(): boolean {
     if (!this.isStale) return true;
-    // Always send the first map immediately, because it wouldn't be retried until the next change.
+    // Always send the first map immediately. If it were skipped, nothing would retry it until the map changes.
     if (this.hasSent && this.stream.bufferedBytes() > 0) return false;
     this.hasSent = true;
     this.isStale = false;

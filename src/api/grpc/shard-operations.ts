@@ -118,8 +118,8 @@ export class ShardOperation {
   /** A slot of the target shard, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
   /**
-   * True if the operation applies to all of its shard's keys. That means a clear, or a transaction that only checks the
-   * writer.
+   * True if the operation applies to all of its shard's keys. That is the case for a clear, and for an empty
+   * transaction that only checks its `writer` token (see cache.proto).
    */
   isOnAllKeys = false;
   private database = 0;
@@ -142,7 +142,9 @@ export class ShardOperation {
     private readonly checksShards: boolean,
   ) {}
 
-  /** Appends the command for the reader's current operation. Returns null if it may be submitted. */
+  /**
+   * Appends the command for the reader's current operation. Returns why it is rejected, or null if it may be submitted.
+   */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const body = op.bytes.subarray(op.valueStart, op.valueEnd);
     // An operation without keys identifies its shard with a dummy key.
@@ -216,7 +218,7 @@ export class ShardOperation {
     this.isOnAllKeys = true;
     const map = this.deps.directory.map();
     const named = map.shard(op.shard);
-    // The client and this node may both have missed a hand-over.
+    // The client and this node may both have missed a hand-over, so have the shard check that it still owns these keys.
     if (named !== null) encodeFlushOf(w, { ...named, placements: map.placements }, headerFlags);
     else beginCall(w, FLUSHDB, headerFlags);
     this.audit(this.guard.eventOf(this.request, FLUSHDB, allKeys));
@@ -362,8 +364,8 @@ export class ShardOperation {
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    // Cross-shard results come from a trial run, so their versions aren't the keys' real ones. This also applies if a
-    // hand-over has just separated the keys.
+    // The results of a cross-shard transaction come from a trial run, so their versions aren't the keys' real versions.
+    // The transaction may also have run across shards because a hand-over has just separated its keys.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {

@@ -3,14 +3,20 @@
  * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). It decides which shards to read and what to send to the
  * client.
  *
- * A read stops just before a hand-over of watched keys. Once every shard has either stopped or has no hand-over ahead,
- * the participants in the earliest hand-over pass it together. That way, a key's events from its old shard come before
- * those from its new shard.
+ * A read of a shard's change feed stops just before a hand-over of watched keys. The watch waits until every shard has
+ * either stopped like this or has no hand-over ahead. Then all shards that took part in the earliest hand-over move
+ * past it together. That way, a key's events from its old shard come before the events from its new shard.
+ *
+ * Terms:
+ * - A hand-over's `attempt` is a map version that identifies it. Later hand-overs have higher attempts.
+ * - The watch's `epoch` is the map version up to which it has followed hand-overs.
+ * - A probe is a number that the client sends to check that it is up to date. A shard returns the number after it has
+ *   sent all earlier changes.
  *
  * Invariants:
- * - Every position is after its shard's hand-overs whose attempt is below `epoch`, and before all other hand-overs.
+ * - Each shard's position is after the hand-overs whose attempt is below `epoch`, and before all other hand-overs.
  * - `epoch` is at most the map's routing version.
- * - If a shard may have keys with missing events, it gets `resync` before its next event.
+ * - If a shard may have keys with missing events, the client gets `resync` for it before its next event.
  */
 import { NO_PLACEMENTS, SLOT_COUNT, type GroupId, type MapVersion } from '../../base/index.js';
 import {
@@ -36,8 +42,9 @@ import type { ShardMap } from '../../topology/index.js';
 
 export class WatchedShard {
   /**
-   * A `candidate` is being queried to see whether it gains watched keys in the next hand-over. A `lost` shard's events
-   * are gone, possibly including hand-overs, so it waits until the other shards have caught up with the map.
+   * A `member` is read normally. A `candidate` is being queried to see whether it gains watched keys in the next
+   * hand-over. A shard is `lost` if its unread events, which may include hand-overs, are no longer available. It then
+   * waits until the other shards have caught up with the map.
    */
   state: 'member' | 'candidate' | 'lost' = 'member';
   /** The hand-over at which reading has stopped. */
@@ -53,7 +60,10 @@ export class WatchedShard {
   /** The probe that the read in flight may return, or null if no read is in flight. */
   probeOfRead: number | null = null;
   returnedProbe = 0;
-  /** A probe that is waiting for the writes that were prepared up to the log time `untilMs`. */
+  /**
+   * A probe that can't be returned yet. It waits for the cross-shard writes that were prepared up to the log time
+   * `untilMs`.
+   */
   private withheld: { readonly probe: number; readonly untilMs: number } | null = null;
 
   constructor(
@@ -62,9 +72,9 @@ export class WatchedShard {
   ) {}
 
   /**
-   * Returns the probe that a read may return after reaching the end of the feed, or 0. A cross-shard transaction is
-   * acknowledged before all of its shards have applied it. A probe therefore waits for the writes that were prepared
-   * when it arrived, but not for later ones.
+   * Returns the probe that a read may return after reaching the end of the feed, or 0 if there is none. A cross-shard
+   * transaction is acknowledged before all of its shards have applied it, so its changes may not be in the feed yet. A
+   * probe therefore waits for the writes that were already prepared when it arrived, but not for later writes.
    */
   probeAtEnd(probe: number, prepared: Changes['prepared']): number {
     const { withheld } = this;
@@ -87,7 +97,7 @@ const ALL_KEYS = { firstSlot: 0, lastSlot: SLOT_COUNT - 1, placements: NO_PLACEM
 export class WatchedShards {
   readonly byId = new Map<GroupId, WatchedShard>();
   private epoch: MapVersion;
-  /** The attempt for which candidates were last queried. */
+  /** The attempt of the latest hand-over for which candidates were queried. */
   private askedAttempt: MapVersion = -1;
   private lastProbe = 0;
   /** The highest probe that all shards have returned, and whether it may have increased. */
@@ -97,7 +107,7 @@ export class WatchedShards {
   private readonly leaving = new Map<GroupId, WatchedShard>();
   private messages: ShardChangesMessage[] = [];
 
-  /** No position may have an epoch above the map's routing version. */
+  /** `from` has the client's saved positions. None of them may have an epoch above the map's routing version. */
   constructor(
     private readonly filter: ChangesFilter,
     from: WatchRequest['from'],
@@ -109,7 +119,8 @@ export class WatchedShards {
       from.length === 0 ? map.routingVersion : Math.max(...from.map(({ position }) => position.epoch));
     for (const { shard, position } of from) this.add(shard, position);
     if (this.isBehindMap) return;
-    // After a hand-over, a shard without a position may have keys that the client was watching elsewhere.
+    // If there has been a hand-over, a shard that has no saved position may now own keys that the client was watching
+    // in another shard. The client may then have missed changes.
     const hasGap = from.length > 0 && this.epoch > 0;
     this.matchMap(map, fromOldest && !hasGap ? 'oldest' : 'newest', hasGap);
   }
@@ -128,7 +139,7 @@ export class WatchedShards {
     return shard.state === 'candidate' ? this.askedAttempt : this.epoch;
   }
 
-  /** `ids` are the shards that should return the probe. If it is empty, all shards do. */
+  /** Handles a probe from the client. `ids` are the shards that should return it. If `ids` is empty, all shards do. */
   probe(probe: number, ids: readonly GroupId[]): void {
     this.lastProbe = probe;
     for (const id of ids.length > 0 ? ids : this.byId.keys()) {
@@ -141,7 +152,8 @@ export class WatchedShards {
 
   /** Returns the next response for the client, or null if there is nothing to send. */
   takeResponse(): WatchResponse | null {
-    // A client without any position would resume from the latest changes, and miss some.
+    // Report shards as ended only once the client has a position in another shard. A client without any position would
+    // resume from the latest changes, and miss the changes in between.
     if (this.leaving.size > 0 && [...this.byId.values()].some(({ isAnnounced }) => isAnnounced))
       for (const shard of this.leaving.values()) this.addMessage(shard, { ended: true });
     const shards = this.messages;
@@ -198,11 +210,13 @@ export class WatchedShards {
   }
 
   /**
-   * Whether the shard's first position is consistent with the other shards' positions. If not, this method has dealt
-   * with the shard.
+   * Checks the result of a shard's first read. Returns true if its position is consistent with the other shards'
+   * positions, so the caller can use the result. Returns false if the shard is a candidate, is lost or must be read
+   * again, all of which this method handles.
    */
   private acceptsStart(shard: WatchedShard, { epoch, handOver, position }: Changes, map: ShardMap): boolean {
-    // Only the map can show whether a gap hides a hand-over.
+    // Read again later if the shard is behind the map. Do the same if the shard has a gap and is ahead of the map,
+    // because only the map can show whether there was a hand-over during the gap.
     if (epoch < (map.shard(shard.id)?.epoch ?? 0) || (shard.hasGap && epoch > map.version)) {
       this.deps.readLater(shard);
     } else if (shard.state === 'candidate') {
@@ -222,7 +236,8 @@ export class WatchedShards {
   }
 
   /**
-   * Passes the next hand-over if all shards are ready for it. Call this after results arrive and after the map changes.
+   * Moves past the next hand-over if all shards are ready for it. Call this after results arrive and after the map
+   * changes.
    */
   followHandOvers(): void {
     if (!this.isBehindMap) return;
@@ -244,7 +259,10 @@ export class WatchedShards {
     else this.matchMap(map, 'newest', true);
   }
 
-  /** Returns false while candidates are still being queried. */
+  /**
+   * Moves past the hand-over `attempt` in all shards that took part in it. Returns false if it can't do so yet, because
+   * candidates are still being queried.
+   */
   private passHandOver(attempt: MapVersion, members: readonly WatchedShard[], map: ShardMap): boolean {
     const participants = members.flatMap((shard) =>
       shard.handOver?.attempt === attempt ? [{ shard, ...shard.handOver }] : [],
@@ -270,7 +288,8 @@ export class WatchedShards {
   }
 
   /**
-   * Looks for the hand-over's targets among the shards that aren't watched yet. Returns false once all have responded.
+   * Looks for the hand-over's target shards among the shards that aren't watched yet. Returns true while any of these
+   * candidates has yet to respond.
    */
   private asksCandidates(attempt: MapVersion, map: ShardMap): boolean {
     if (this.askedAttempt !== attempt) {
@@ -328,7 +347,10 @@ export class WatchedShards {
     });
   }
 
-  /** The API uses the feed's event numbers, except that it has only one event type for clearing. */
+  /**
+   * Converts a change to an event. The API's event types have the same numbers as the feed's event kinds, but the API
+   * reports both kinds of flushes as `cleared`.
+   */
   private eventOf({ kind, name, database, key, position, value }: Change): EventMessage {
     const { index, term, version } = position;
     return {
@@ -348,8 +370,8 @@ function sum(numbers: readonly number[]): number {
 }
 
 /**
- * A command that sends two notifications is named after the first one. Consumer group changes get an event name even
- * where Redis has no name for them.
+ * The event names, by number. If a command sends two keyspace notifications, its event is named after the first.
+ * Changes to consumer groups get a name even if Redis has no notification for them.
  */
 const EVENT_NAMES = new Map<number, string>([
   ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),

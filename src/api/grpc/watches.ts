@@ -41,7 +41,10 @@ import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js'
 import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
 const WATCHES_MAX = 4096;
-/** After this many changes in a shard, all watches read it, so that their positions stay inside the feed's window. */
+/**
+ * After this many changes in a shard, all watches read the shard, even if none of their keys changed. Otherwise their
+ * positions could fall behind the oldest change that the feed still keeps.
+ */
 const CHANGES_UNREAD_MAX = 512;
 /** Each watch reads each shard at least this often. */
 const READ_ALL_MS = 5000;
@@ -61,8 +64,9 @@ export interface WatchesDeps {
 }
 
 /**
- * All of a node's watches. It wakes a watch to read a shard when a key that may be one of the watch's keys has changed,
- * and whenever such notifications may have been lost. An unnecessary read costs time, but is never incorrect.
+ * All of a node's watches. A watch is woken to read a shard whenever a key changes that may be one of its keys. It is
+ * also woken whenever notifications of such changes may have been lost. An unnecessary read costs time, but is never
+ * incorrect.
  */
 export class Watches implements WatchCallOwner, KeyChangeListener {
   private readonly calls = new Set<WatchCall>();
@@ -114,7 +118,8 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
       this.byHash.set(hash, (this.byHash.get(hash) ?? new Set<WatchCall>()).add(call));
       this.lengthCounts[bytes.length] = (this.lengthCounts[bytes.length] as number) + 1;
     }
-    // Read again once the leaders have acknowledged this node's interest, to catch the changes made before that.
+    // Read again once the shard leaders have started sending changes to this node, to catch the changes made before
+    // that.
     this.deps.changes.want(this, () => call.wakeAll());
     if (this.cancelTimer === null) this.readAllLater();
   }
@@ -189,7 +194,7 @@ function hashedOf({ filter }: WatchCall): Uint8Array[] {
   return [...filter.prefixes, ...filter.keys].map((bytes) => bytes.subarray(0, HASHED_BYTES_MAX));
 }
 
-/** The result stays a small integer, which a `Map` can look up without allocating. */
+/** Adds a byte to a hash. The result stays a small integer, which a `Map` can look up without allocating. */
 function mix(hash: number, byte: number): number {
   return (Math.imul(hash, 0x01000193) + byte + 1) & 0x3fffffff;
 }
@@ -232,7 +237,7 @@ interface WatchCallOwner {
  */
 class WatchCall implements MessageStreamHandler, ResultSink {
   readonly unanswered = new PendingCounts();
-  /** Null until the first message arrives. */
+  /** The watched prefixes and keys, or null until the first message arrives. */
   filter: ChangesFilter | null = null;
 
   private shards: WatchedShards | null = null;

@@ -2,7 +2,7 @@
 import { ByteWriter, encodeUtf8 } from '../../base/index.js';
 
 const DIGITS = encodeUtf8('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
-/** Values can be megabytes long, and `decodeUtf8` is too slow for that. */
+/** The built-in decoder. Values can be megabytes long, and `decodeUtf8` is too slow for that. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const PADDING = 0x3d;
 const PERCENT = 0x25;
@@ -22,7 +22,9 @@ export function toBase64(bytes: Uint8Array): string {
   return UTF8.decode(out.fill(PADDING, Math.ceil((bytes.length * 4) / 3)));
 }
 
-/** Also accepts the URL-safe alphabet, and padding is optional. Returns null if the text isn't Base64. */
+/**
+ * Decodes Base64 in the standard or URL-safe alphabet, with or without padding. Returns null if the text isn't Base64.
+ */
 export function fromBase64(text: string): Uint8Array | null {
   const length = text.length - (text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0);
   if (length % 4 === 1) return null;
@@ -36,7 +38,7 @@ export function fromBase64(text: string): Uint8Array | null {
   return bytes;
 }
 
-/** Null if a percent sign is not followed by two hexadecimal digits. */
+/** Decodes percent-encoding. Returns null if a percent sign is not followed by two hexadecimal digits. */
 export function fromPercentEncoding(text: string): Uint8Array | null {
   const w = new ByteWriter(text.length + 1);
   for (let at = 0; at < text.length; at++) {
@@ -53,7 +55,7 @@ export function fromPercentEncoding(text: string): Uint8Array | null {
   return w.take();
 }
 
-/** Null if the bytes are not UTF-8. */
+/** Decodes UTF-8. Returns null if the bytes are not valid UTF-8. */
 export function textOf(bytes: Uint8Array): string | null {
   try {
     return UTF8.decode(bytes);
@@ -62,7 +64,10 @@ export function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-/** Returns the field `NAME` if the bytes are UTF-8, and otherwise `NAMEBase64`. */
+/**
+ * Returns an object with one field. It is `key` or `value` if the bytes are UTF-8, and otherwise `keyBase64` or
+ * `valueBase64`.
+ */
 export function bytesField(name: 'key' | 'value', bytes: Uint8Array): Record<string, string> {
   const text = textOf(bytes);
   return text !== null ? { [name]: text } : { [`${name}Base64`]: toBase64(bytes) };

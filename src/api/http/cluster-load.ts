@@ -18,7 +18,10 @@ import { figure, integer, list, object, text } from './route.js';
 export const LOAD_SAMPLE_MS = 2_000;
 /** How much history each node keeps. */
 export const LOAD_HISTORY_MS = 3_600_000;
-/** The periods that a client can read: the number of samples, and how many of a node's samples are merged into each. */
+/**
+ * The periods that a client can read. `samples` is the number of samples returned, and `merge` is how many of a node's
+ * own samples are merged into each of them.
+ */
 const SPANS = {
   latest: { samples: 1, merge: 1 },
   fiveMinutes: { samples: 150, merge: 1 },
@@ -28,8 +31,8 @@ export type LoadSpan = keyof typeof SPANS;
 /** In clusters with more nodes than this, samples have no per-node values. */
 const PER_NODE_MAX = 16;
 /**
- * The maximum number of samples from all nodes in one round of queries. A large cluster therefore has a shorter
- * history.
+ * The maximum total number of samples that one round of queries fetches from all nodes. A large cluster therefore shows
+ * a shorter history.
  */
 const CLUSTER_SAMPLES_MAX = 15_000;
 /** The query interval grows by this much per node, so a large cluster is queried less often. */

@@ -36,8 +36,8 @@ interface Rate {
 }
 
 /**
- * Keyed by route ID. The route's schema has validated the fields. Each job resolves to its response, unless that is a
- * download.
+ * The jobs, by route ID. The route's schema has already validated their fields. A job resolves to its response, or to
+ * nothing if it responds with a download.
  */
 export const DATA_JOBS = {
   async backup(job: HttpJob, { bytesPerSecond = BACKUP_RATE }: Rate, adapters: JobAdapters) {
@@ -127,7 +127,10 @@ export function explain(job: HttpJob, options: ExplainOptions): Promise<Explanat
   return explainKey(adminOf(job, job.caller.deps.limits.requestTimeoutMs), options);
 }
 
-/** A job is never interrupted. When its client disconnects, its calls fail, which makes it stop. */
+/**
+ * Creates the client through which a job calls the cluster. A job is never interrupted. Instead, its calls fail once
+ * the HTTP client has disconnected, which makes the job stop.
+ */
 function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
   const { clock, timers, entropy } = job.caller.deps;
   const ports: AdminPorts = {
@@ -187,7 +190,7 @@ class Upload {
     private readonly file: ScratchFile,
   ) {}
 
-  /** The file is deleted when the work finishes. `openFile` is null on a node without a disk. */
+  /** Runs `work` with a temporary file, which is deleted afterward. `openFile` is null on a node without a disk. */
   static async during<T>(
     job: HttpJob,
     openFile: (() => Promise<ScratchFile>) | null,
@@ -206,7 +209,7 @@ class Upload {
     }
   }
 
-  /** Reads the whole body. Rejects with DISK_FULL. */
+  /** Stores the whole request body in the file. Rejects with DISK_FULL if there isn't enough free space. */
   async receive(): Promise<void> {
     const { job, file } = this;
     if (!job.caller.deps.hasRoomFor(FREE_SPACE_RATIO * job.uploadBytes)) throw noRoomFor(job.uploadBytes);

@@ -26,7 +26,7 @@ export interface ApiSession {
   readonly cache: CacheHandler;
   /** Returns a handler for control calls to the given node, where 0 means this node. */
   control(node: NodeId): ControlHandler;
-  /** Returns null if the user has the permission and is within quota. */
+  /** Checks an action. Returns null if the user has permission for it and is within quota. */
   check(action: Action): ControlFailure | null;
 }
 
@@ -52,16 +52,16 @@ export interface ScratchFile {
   close(): Promise<void>;
 }
 
-/** What jobs need beyond the node's own ports. */
+/** The adapters that jobs need in addition to those that the node itself uses. */
 export interface JobAdapters extends Tar, Omit<BackupAdapters, 'openStore'> {
   /** Resolves to a .tar.gz archive. `files` maps each path to its text. */
   packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
-  /** Null on a node without a disk. */
+  /** Opens a temporary file. It is null on a node without a disk. */
   readonly openScratchFile: (() => Promise<ScratchFile>) | null;
 }
 
 export interface HttpApiDeps {
-  /** Absent in an embedded node, which runs no jobs. */
+  /** Loads the adapters for jobs. It is absent in an embedded node, which runs no jobs. */
   readonly loadJobAdapters?: () => Promise<JobAdapters>;
   readonly entropy: Entropy;
   readonly clock: Clock;

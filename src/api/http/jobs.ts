@@ -23,19 +23,23 @@ import { jsonResponse } from './responses.js';
 export interface JobKind {
   readonly name: string;
   /**
-   * Checked up front, so that only authorized users can tie up the node. Each of the job's calls is checked as well.
+   * The permissions that are checked before the job starts, so that only authorized users can tie up the node. Each of
+   * the job's calls is checked as well.
    */
   readonly permissions: readonly Action[];
   readonly movesData: boolean;
-  /** Null if the response is JSON. */
+  /** The file that the job sends as a download, or null if its response is JSON. */
   readonly file: DownloadedFile | null;
 }
 
 export class JobRunner {
-  /** Keyed by user, so that one user can't block another user's job. */
+  /**
+   * The running jobs that upload or download data. They are keyed by user, so that one user can't block another user's
+   * job.
+   */
   private readonly running = new Map<string, { readonly name: string; readonly sinceMs: number }>();
 
-  /** Resolves to null if the job responded with a download. */
+  /** Runs a job. Resolves to its JSON response, or to null if the job responded with a download. */
   async run(
     caller: Caller,
     kind: JobKind,
@@ -107,12 +111,15 @@ export interface DownloadedFile {
  * job stops when its in-flight calls finish.
  */
 export class HttpJob {
-  /** This node's gRPC address. Like every address in a job, it only identifies a member, and is never connected to. */
+  /** This node's gRPC address. A job uses addresses only to identify members, and never connects to them. */
   readonly endpoint: string;
   readonly transport: ClientTransport;
   /** The request's Content-Length, or 0 if it has none. */
   readonly uploadBytes: number;
-  /** Null until a download's first byte is sent. Until then, a failure is returned as an ordinary error response. */
+  /**
+   * The download's stream, or null until its first byte is sent. Until then, a failure is returned as an ordinary error
+   * response.
+   */
   stream: HttpStream | null = null;
   private isAbandoned = false;
   private readonly listeners: (() => void)[] = [];
@@ -159,8 +166,8 @@ export class HttpJob {
   };
 
   /**
-   * The job's checkpoint and logs are released on the node's behalf, because the login ends when the client
-   * disconnects.
+   * Returns the handler for a control call. A call that releases the job's checkpoint or logs is made as the node, not
+   * as the user, because the user's login ends when the client disconnects.
    */
   private handlerAt(address: string, isRelease: boolean): ControlHandler {
     const { deps, session } = this.caller;

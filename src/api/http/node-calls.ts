@@ -1,7 +1,7 @@
 /**
- * Promise wrappers for the node's handlers, which all reject with a `QuorateError`. Each call starts outside the
- * promise chain, so that a broken invariant in a handler crashes the node, as it does for other protocols, instead of
- * looking like a failed request.
+ * Promise wrappers for the node's handlers. On failure, they all reject with a `QuorateError`. Each call starts outside
+ * the promise chain, so that a broken invariant in a handler crashes the node, as it does for other protocols. Inside
+ * the chain, it would look like an ordinary failed request.
  */
 import type { Action } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';

@@ -105,7 +105,8 @@ function published(schema: z.ZodType | JsonSchema): JsonSchema {
     schema instanceof z.ZodType
       ? z.toJSONSchema(schema, { target: 'openapi-3.0', io: 'input', unrepresentable: 'any' })
       : schema;
-  // Responses may get more fields later, and OpenAPI 3.0 forbids an empty `required`.
+  // Drop `additionalProperties: false`, because responses may get more fields later. Drop an empty `required`, because
+  // OpenAPI 3.0 forbids it.
   const isDropped = (name: string, value: unknown): boolean =>
     (name === 'additionalProperties' && value === false) ||
     (name === 'required' && Array.isArray(value) && value.length === 0);

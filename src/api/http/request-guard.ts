@@ -25,9 +25,9 @@ export function refusalOfClient(request: HttpRequest, { mode, lacksCertificates 
 }
 
 /**
- * Protects against cross-site request forgery. Browsers report which page made a request, and other clients send
- * neither header. Over plain HTTP a browser sends only `Origin`, which differs from `Host` if a reverse proxy has
- * rewritten that header.
+ * Protects against cross-site request forgery. Browsers report which page made a request in the `Sec-Fetch-Site` and
+ * `Origin` headers, and other clients send neither. Over plain HTTP, a browser sends only `Origin`. It must then match
+ * `Host`, or be listed in `httpHosts` if a reverse proxy rewrites `Host`.
  */
 export function refusalOfOrigin(request: HttpRequest, { origins }: ApiExposure): string {
   const refusal = 'cross-origin requests to this API are not allowed';
@@ -42,8 +42,8 @@ export function refusalOfOrigin(request: HttpRequest, { origins }: ApiExposure):
 }
 
 /**
- * Protects against DNS rebinding, where a page whose name now resolves to this node counts as same-origin. Such a page
- * has no password, so only logins that don't need one are at risk.
+ * Protects against DNS rebinding. In that attack, a web page's host name is changed to resolve to this node, so the
+ * page's requests count as same-origin. Such a page has no password, so only logins without a password are at risk.
  */
 export function refusalOfHost(request: HttpRequest, { proof }: Login, exposure: ApiExposure): string {
   if (proof.kind !== 'none' && proof.kind !== 'recovery') return '';
@@ -51,7 +51,10 @@ export function refusalOfHost(request: HttpRequest, { proof }: Login, exposure: 
   return `requests to the host name "${hostOf(request)}" need a password or a token; use the node's IP address, or add the name to --http-hosts`;
 }
 
-/** A request without a Host header is allowed, because browsers always send one. */
+/**
+ * Whether the request is addressed to this node by IP address, as localhost, or by one of its host names. A request
+ * without a Host header is allowed too, because browsers always send that header.
+ */
 export function isOwnHost(request: HttpRequest, { hosts }: ApiExposure): boolean {
   const host = hostOf(request);
   return request.header('host') === '' || FIXED_HOST.test(host) || hosts.includes(host);

@@ -9,13 +9,13 @@ import { fromPercentEncoding, textOf } from './bytes-text.js';
 import { unknownField } from './route.js';
 
 /**
- * The limit on a body's commas, arrays and objects, which is several times what the largest batch needs. Parsing
- * millions of empty lists would block the node for a second.
+ * The limit on the number of commas, arrays and objects in a body. It is several times what the largest batch needs.
+ * Without a limit, parsing millions of empty lists would block the node for a second.
  */
 const JSON_PARTS_MAX = 100_000;
 /**
- * Collecting all issues of a large, invalid body would block the node. The option is internal to zod, so a test covers
- * it.
+ * Stops validation at the first issue, because collecting all issues of a large, invalid body would block the node. The
+ * option is internal to zod, so a test checks that it still works.
  */
 const FIRST_ISSUE_ONLY: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true };
 const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = [0x22, 0x5c, 0x2c, 0x5b, 0x7b];
@@ -24,7 +24,7 @@ export function invalidArgument(message: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', message);
 }
 
-/** An empty body counts as an empty object. */
+/** Parses and validates a JSON body. An empty body counts as an empty object. */
 export function readJson(schema: z.ZodType, bytes: Uint8Array): object {
   checkParts(bytes);
   return validate(schema, parse(bytes));
@@ -72,7 +72,7 @@ function countParts(json: Uint8Array): number {
   return parts;
 }
 
-/** A parameter whose schema is a list may be repeated. */
+/** Parses and validates a query string. A parameter whose schema is a list may be repeated. */
 export function readQuery(schema: z.ZodObject, query: string): object {
   const values = new Map<string, unknown>();
   for (const pair of query.split('&').filter((pair) => pair !== '')) {

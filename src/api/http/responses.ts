@@ -1,6 +1,6 @@
 /**
  * Builds responses: JSON, errors with the closest HTTP status, server-sent events, and large bodies that take several
- * turns.
+ * event loop turns to encode.
  */
 import { ERROR_REASONS, isBytes, type ErrorReason, type QuorateError } from '../../base/index.js';
 import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from '../../ports/index.js';
@@ -10,7 +10,10 @@ import { object, oneOf, text } from './route.js';
 /** Outcomes that are normal results in other protocols, but errors in HTTP. */
 const OWN_STATUSES = { NOT_FOUND: 404, METHOD_NOT_ALLOWED: 405, CONDITION_FAILED: 412 } as const;
 
-/** Any other reason maps to 503 if the request can be retried, and otherwise to 409. */
+/**
+ * The HTTP status for each error reason. Any other reason maps to 503 if the request can be retried, and otherwise to
+ * 409.
+ */
 const STATUSES: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: 400,
   BAD_BACKUP: 400,
@@ -52,7 +55,7 @@ export const errorSchema = () =>
   );
 export const failureSchema = () => object({ error: errorSchema() });
 
-/** Encodes bytes as Base64. */
+/** Converts a value to JSON, with bytes encoded as Base64. */
 export function toJson(value: unknown): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown) {
     const original = this[name];

@@ -29,7 +29,10 @@ export interface Route {
   readonly query?: z.ZodObject;
   /** Descriptions of the request headers, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** `bytes` is a key's value, with any content type. `file` is a body that the route streams itself. */
+  /**
+   * The request body's schema. `bytes` means that the body is a key's value, with any content type. `file` means that
+   * the route streams the body itself.
+   */
   readonly body?: z.ZodType | 'bytes' | 'file';
   readonly responses: Readonly<Record<number, ResponseDescription>>;
   /** Resolves to null if the route responded with a stream. Rejects with a `QuorateError`. */
@@ -43,7 +46,7 @@ export interface ResponseDescription {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-/** `query` and `body` have been checked against the route's schemas. */
+/** One request to a route. `query` and `body` have been checked against the route's schemas. */
 export interface RouteCall<Query = unknown, Body = unknown> {
   readonly deps: HttpApiDeps;
   readonly request: HttpRequest;

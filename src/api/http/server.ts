@@ -37,7 +37,9 @@ export class HttpApi {
   private readonly requestLog: Logger;
   private document: HttpResponse | undefined;
   private lastTurn = Promise.resolve();
-  /** All requests share one queue, so only one of them does a long step in each turn. */
+  /**
+   * Waits for a later event loop turn. All requests share one queue, so only one request does a long step in each turn.
+   */
   private readonly nextTurn = (): Promise<void> =>
     (this.lastTurn = this.lastTurn.then(() => new Promise((resolve) => this.deps.timers.soon(resolve))));
 
@@ -108,7 +110,10 @@ export class HttpApi {
     }
   }
 
-  /** Requests for keys are traced, and the tracer logs them. Streams are open-ended, so they get no span. */
+  /**
+   * Starts timing a request. A request for keys gets a span, and the tracer logs it. Other requests are logged here,
+   * including streams, which get no span because they are open-ended.
+   */
   private begin(
     route: Route,
     request: HttpRequest,
@@ -205,7 +210,10 @@ function readBody(request: HttpRequest, bytesMax: number, limit: string): Promis
   );
 }
 
-/** The page may only load its own files and call its own node. Text can never be turned into markup or script. */
+/**
+ * The console's content security policy. The page may only load its own files and call its own node. Text can never be
+ * turned into markup or script.
+ */
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";

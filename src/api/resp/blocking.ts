@@ -3,7 +3,7 @@
  * loop has three kinds of steps:
  *
  *   look   a linearizable read that checks whether any key is ready
- *   park   register a ticket with each shard's leader, which wakes the client when it is its turn
+ *   park   give each shard's leader a ticket, which holds the client's place in line until the leader wakes it
  *   try    run the command itself, which never blocks inside a shard
  *
  *   start --> look --nothing--> parked --woken--> try --something--> reply
@@ -125,7 +125,7 @@ export class BlockedClients {
 /** The connection of a blocking command. */
 export interface WaiterOwner {
   readonly routing: { readonly isAtomic: boolean };
-  /** Returns the error if the user may no longer run the command, and otherwise ''. */
+  /** Returns an error text if the user may no longer run the command, and otherwise ''. */
   denialOf(command: Command, args: Arguments): string;
   /**
    * Called once, unless the waiter is closed. A null `result` means that the command gets no reply and the connection
@@ -146,9 +146,9 @@ interface Part {
   hasSeenNothing: boolean;
 }
 
-/** Requests that are in flight together. */
+/** A round is a set of looks or tries that are sent together. */
 interface Round {
-  /** The first request's token. A rejection may still arrive for an abandoned round. */
+  /** The first request's token. Lower tokens belong to abandoned rounds, for which a rejection may still arrive. */
   readonly firstToken: number;
   readonly kind: 'look' | 'try';
   /** True for a try of the whole command rather than of some of its keys. */
@@ -160,8 +160,8 @@ interface Round {
 }
 
 /**
- * Returns null unless the command needs a `Waiter`. Any command that may block needs one. So do these commands if their
- * keys are in multiple shards:
+ * Returns what the command waits for if it needs a `Waiter`, and otherwise null. Any command that may block needs a
+ * `Waiter`. So do these commands if their keys are in multiple shards:
  * - LMPOP and ZMPOP, because a transaction couldn't put their elements back.
  * - XREAD on a listener that isn't atomic.
  *
@@ -202,8 +202,8 @@ export class Waiter implements ResultSink, TicketHolder {
   private hasSeenNothing = false;
   private isOver = false;
   /**
-   * The result with which the command ends, unless the try in flight takes something. Undefined while the command
-   * continues.
+   * The result with which the command will end, unless the try in flight takes something. It is null for no reply, and
+   * undefined while the command continues.
    */
   private ending: Uint8Array | null | undefined = undefined;
 
@@ -215,8 +215,9 @@ export class Waiter implements ResultSink, TicketHolder {
   /** The routing version for which `parts` is valid, or -1. */
   private routingVersion = -1;
   /**
-   * True if the look in flight only waits until the shards serve the keys again. Their leaders then wake the clients in
-   * order.
+   * True if the client was already waiting, and the look in flight was sent because of a new shard map. Such a look
+   * only waits until the shards serve the keys again, and doesn't lead to a try. The shards' leaders then wake the
+   * clients in order.
    */
   private isFollowingKeys = false;
   private round: Round | null = null;
@@ -230,7 +231,7 @@ export class Waiter implements ResultSink, TicketHolder {
   constructor(
     private readonly deps: BlockingDeps,
     private readonly owner: WaiterOwner,
-    /** Shared by the connection's successive waiters. */
+    /** The pending counts, which all of the connection's waiters use in succession. */
     readonly unanswered: PendingCounts,
     private readonly command: Command,
     args: Arguments,
@@ -248,7 +249,8 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   /**
-   * `isBusy` means that the connection's last blocking command didn't have to wait, so this one probably won't either.
+   * Starts the command. `isBusy` means that the connection's last blocking command didn't have to wait. This command
+   * then probably won't have to wait either, so the first look can be skipped.
    */
   start(isBusy: boolean): void {
     const { wait, command, deps } = this;
@@ -357,8 +359,8 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   /**
-   * Whether the command uses keys in multiple shards at once. A move has a second key, and a group read takes from all
-   * of its streams.
+   * Whether the command uses keys in multiple shards at once. That can happen for a move such as BLMOVE, which has a
+   * destination key, and for XREADGROUP, which takes entries from all of its streams.
    */
   private get isTransaction(): boolean {
     const { args, command, database, deps, wait } = this;
@@ -373,7 +375,7 @@ export class Waiter implements ResultSink, TicketHolder {
       gateway.shardOf(slot) === shard &&
       keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
-    // A move's destination key isn't in any part.
+    // The destination key of a move isn't in any part, so check it separately.
     if (!this.owner.routing.isAtomic && this.isTransaction) return false;
     this.routingVersion = blocked.routingVersion;
     return true;
@@ -429,7 +431,10 @@ export class Waiter implements ResultSink, TicketHolder {
     this.setTimer();
   }
 
-  /** Returns false if the command has ended. */
+  /**
+   * Parks the tickets. With `renews`, tickets that are already parked are renewed. Returns false if the command has
+   * ended.
+   */
   private park(renews: boolean): boolean {
     if (!this.plan()) return false;
     for (const part of this.parts) {
@@ -473,7 +478,7 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void {
-    // If the try finds nothing, the ticket is parked again and will be woken again.
+    // Ignore the wake-up during a try. If the try finds nothing, the ticket is parked again and will be woken again.
     if (this.round?.kind === 'try') return;
     const keyAt = this.parts.find((part) => part.ticket === ticket)?.keys[keyIndex];
     this.deps.gateway.forget(this);
@@ -483,14 +488,14 @@ export class Waiter implements ResultSink, TicketHolder {
 
   onTicketLost(hasNewLeader: boolean): void {
     if (this.isOver || this.round?.kind === 'try') return;
-    // A look in flight belongs to the old parts.
+    // Keys have moved since the look in flight was sent, so its parts are outdated.
     if (this.round !== null && !this.isPlanCurrent) return;
     if (!hasNewLeader || this.park(false)) this.setTimer();
   }
 
   /**
-   * Handles a new shard map. The keys may have moved, or a shard that rejected the ticket while it was sealed may be
-   * open again.
+   * Handles a new shard map. The keys may have moved. Or a shard that rejected the ticket while it was sealed for a
+   * hand-over may now accept it.
    */
   onMap(): void {
     if (this.isOver || this.ending !== undefined || this.round?.kind === 'try') return;
@@ -581,8 +586,8 @@ export class Waiter implements ResultSink, TicketHolder {
       result[0] === Tag.failed
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
         : result[1] === KvError.replyNotKept;
-    // Many workers would exit on an error. They do reconnect after a closed connection, which also signals an unknown
-    // outcome.
+    // Close the connection instead of replying with an error. Many queue workers exit on an error, but reconnect after
+    // a closed connection. A closed connection also tells the client that the outcome is unknown.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(null);
     if (!isTransient(result, 0) || !this.mayBlock) return this.finish(result);
     this.round = null;
@@ -607,7 +612,7 @@ export class Waiter implements ResultSink, TicketHolder {
           (this.resolvedIds ??= new Map()).set(keyAt, result.subarray(start + HEAD_BYTES, r.position));
           part.look = EMPTY_BYTES;
         } else if (tag === Tag.int) {
-          // Leave a parked ticket to the leader, which wakes it in its turn.
+          // If the ticket is parked, don't try yet. The leader wakes it after the clients that have waited longer.
           if (
             new ByteReader(result, start + 1, r.position).u64() > 0 &&
             !part.ticket.isParked &&
@@ -640,7 +645,8 @@ export class Waiter implements ResultSink, TicketHolder {
       return this.finish(w.view());
     }
     this.hasSeenNothing ||= isWhole;
-    // Another client was faster. Replying nil would be wrong if one of the other keys has elements.
+    // Another client took the elements first. If the other keys aren't known to be empty, look again, because replying
+    // nil would be wrong if one of them has elements.
     if (this.hasSeenNothing || this.ending !== undefined) this.block(false);
     else this.look();
   }

@@ -50,8 +50,8 @@ export class ClientAccess implements Client, ConnectionLogin {
   /** The permissions that were in effect when commands were queued and subscriptions were made. */
   private permissionsText = '';
   /**
-   * The user with a quota whose replies are pending. That user is charged for them, even if the client has since
-   * switched users.
+   * The user who is charged for the pending replies, if that user has a quota. The charge stays with that user even if
+   * the client has since logged in as someone else.
    */
   private payer: Principal | null = null;
 
@@ -138,7 +138,7 @@ export class ClientAccess implements Client, ConnectionLogin {
       noteDeletion(this.deps.access, this.login, command, args, this.owner.client.database, nowMs);
   }
 
-  /** `isLast` means that no other reply is pending. */
+  /** Charges a reply's bytes to the user's quota. `isLast` means that no other reply is pending. */
   chargeReply(bytes: number, isLast: boolean): void {
     (this.payer ?? this.login?.principal)?.chargeReply(bytes);
     if (isLast) this.payer = null;
@@ -155,7 +155,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     if ((permissions?.text ?? '') === this.permissionsText) return;
     this.permissionsText = permissions?.text ?? '';
     if (permissions?.allowsEverything === true) return;
-    // Keep the queue, because an EXEC in progress still needs it.
+    // Mark an open transaction as failed, but keep its queued commands, because an EXEC in progress still needs them.
     client.transaction.isFailed = client.transaction.isOpen;
     if (!this.mayKeepSubscriptions(permissions)) this.owner.expel();
   }
@@ -171,7 +171,8 @@ export class ClientAccess implements Client, ConnectionLogin {
         grants.some((grant) => grant[test](bytesOfName(name), 0, name.length, budget)),
       );
     };
-    // The keys that a client tracks aren't known here, so close the connection, which makes the client clear its cache.
+    // The keys that a client tracks aren't known here, so they can't be checked. Closing the connection makes the
+    // client clear its cache.
     if (tracking !== null) return false;
     if (isMonitor && !grantsFor('monitor').some((grant) => grant.allowsAllKeys(KeyUse.read))) return false;
     if (subscriptions === null) return true;

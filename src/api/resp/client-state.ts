@@ -16,7 +16,10 @@ import { ClientTransaction } from './transactions/client-transaction.js';
 export type WantedReplies = 'on' | 'off' | 'skip' | 'skipLast';
 
 export class ClientState {
-  /** Applies to the current command. Pending replies keep the mode they started with. */
+  /**
+   * How the current command's reply is sent. Pending replies keep the form that was in effect when their commands
+   * started.
+   */
   replyForm: ReplyForm = 2;
   private wanted: WantedReplies = 'on';
   /** Set by CLIENT SETNAME. Empty by default. */
@@ -25,7 +28,10 @@ export class ClientState {
   readOnly = false;
   /** Null while the client isn't logged in. Set by client-access.ts. */
   user: Principal | null = null;
-  /** While a new password is being checked, the user that the client keeps if the check fails. Otherwise null. */
+  /**
+   * While a new password is being checked, this is the user that the client keeps if the check fails. At other times it
+   * is null.
+   */
   previousUser: Principal | null = null;
   /** Set by SELECT. */
   database = 0;
@@ -44,7 +50,7 @@ export class ClientState {
   /** True once the connection has closed. Other objects may still reference its state. */
   isClosed = false;
 
-  /** HELLO changes the version for all later commands. */
+  /** The protocol version. HELLO changes it for all later commands. */
   get version(): RespVersion {
     return versionIn(this.replyForm);
   }
@@ -73,7 +79,7 @@ export class ClientState {
     return this.version === 2 && this.subscriptions !== null && this.subscriptions.count > 0;
   }
 
-  /** Redis shows `default` for a client that is not logged in. */
+  /** The user's name. As in Redis, it is `default` for a client that is not logged in. */
   get userName(): string {
     return (this.user ?? this.previousUser)?.name ?? DEFAULT_USER;
   }
@@ -106,7 +112,7 @@ export function isMuted(form: ReplyForm): boolean {
 
 // Client IDs, and the view that commands have of other connections.
 
-/** Each node has its own range of client ids. */
+/** Each node has its own range of this many client IDs. */
 const IDS_PER_NODE = 10_000_000_000;
 
 export function clientIdOf(node: NodeId, streamId: number): number {

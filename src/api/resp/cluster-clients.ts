@@ -28,16 +28,19 @@ export const ClientsAction = {
 export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 } as const;
 
 const ANSWER_MS_MAX = 2_000;
-/** The memory limit for the lines of all unfinished lists. */
+/** The memory limit for the lines that all unfinished CLIENT LIST commands have collected. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
-/** The cost of testing one filter on a connection, and the cost of describing or closing a connection. */
+/**
+ * The units of work (pubsub/sliced-work.ts) for testing one filter on a connection, and for describing or closing a
+ * connection.
+ */
 const FILTER_UNITS = 16;
 const MATCH_UNITS = 4096;
 
 export interface ClientsRequest {
   readonly action: number;
   readonly filters?: readonly ClientFilter[];
-  /** If set, only this node is contacted. */
+  /** If set, the request is forwarded only to the node with this ID. */
   readonly onlyNode?: NodeId;
   /** The duration of a pause. */
   readonly durationMs?: number;
@@ -84,7 +87,10 @@ export class ClusterClients implements BusListener {
     deps.bus.listen([BusTopic.clientsRequest, BusTopic.clientsAnswer], this);
   }
 
-  /** The client `callerId` is never killed. `done` may be called before this returns. */
+  /**
+   * Runs a request on the nodes in `scope`. The client `callerId` is never killed. `done` may be called before this
+   * returns.
+   */
   run(request: ClientsRequest, scope: Scope, callerId: number, done: OpenRequest['done']): void {
     const { bus, nodeId, timers } = this.deps;
     const others =

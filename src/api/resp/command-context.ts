@@ -55,7 +55,7 @@ export interface ConnectionLogin {
 
 /** The server state that command functions may use. It is shared by all connections. */
 export interface CommandServer {
-  /** Indexed by registry row. */
+  /** The command table. A command's index in it is called its row, and is the same as in the command registry. */
   readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
   readonly gateway: CommandGateway;
@@ -132,13 +132,13 @@ export interface CommandContext {
   readonly receiver: PushReceiver;
   /** Stops all push messages to this client. */
   forgetMessages(): void;
-  /** Whether any of this connection's earlier writes is still pending. */
+  /** Whether any of this connection's earlier writes are still pending. */
   hasUnansweredWrites(): boolean;
   /**
    * Defers the reply, which will come from something other than a shard. `start` is called once all of this
-   * connection's earlier writes have finished, which is immediately unless `hasUnansweredWrites` is true. It must call
-   * `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to later commands wait
-   * until then.
+   * connection's earlier writes have finished. If `hasUnansweredWrites` returns false, that is immediately. `start`
+   * must call `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to later
+   * commands wait until then.
    */
   replyLater(start: (answer: (result: Uint8Array) => void) => void): void;
   /** Like `replyLater`, but doesn't wait for writes. Call the returned function once to write the reply. */
@@ -180,7 +180,10 @@ export abstract class DirectReplies {
  */
 export interface NodeCommand extends Partial<CommandDocs> {
   readonly name: string;
-  /** May throw `ArgumentError` before it replies. For a container command, it runs if there is no subcommand. */
+  /**
+   * Runs the command. It may throw `ArgumentError` before it replies. For a command that has subcommands, it runs only
+   * if the client gave no subcommand.
+   */
   readonly run?: (c: CommandContext) => void;
   readonly subcommands?: readonly Subcommand[];
   /** The reply contains values of keys, and so may be large. */
@@ -198,14 +201,14 @@ export interface NodeCommand extends Partial<CommandDocs> {
   /** The command is allowed while a RESP2 client has subscriptions. */
   readonly runsWhenSubscribed?: true;
   /**
-   * For a command that may have to query other nodes before it runs. Returns true if it can run now. Otherwise this
-   * command and all later ones wait until `done` is called, which never happens inside this call.
+   * Prepares a command that may have to query other nodes before it runs. Returns true if the command can run now.
+   * Otherwise the command and all later commands wait until `done` is called, which never happens inside this call.
    */
   readonly prepare?: (server: CommandServer, args: Arguments, done: () => void) => boolean;
 }
 
 export interface Subcommand {
-  /** Lowercase, without the container's name. */
+  /** The subcommand's name in lowercase, such as `list` for CLIENT LIST. */
   readonly name: string;
   readonly run: (c: CommandContext) => void;
 }
@@ -235,7 +238,10 @@ export const ShardAccess = {
 } as const;
 export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];
 
-/** A registry row, together with the properties that the front end derives from it and its `NodeCommand`, if any. */
+/**
+ * A command from the registry, together with its `NodeCommand` if it has one, and the properties that the front end
+ * derives from the two.
+ */
 export class CommandSpec {
   readonly name: string;
   readonly flags: readonly string[];

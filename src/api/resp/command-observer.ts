@@ -96,7 +96,10 @@ export class CommandObserver implements ReplyListener {
   }
 }
 
-/** A script's error can start with any word, including a stored value. Words other than these are recorded as ERR. */
+/**
+ * The error codes that the audit trail records. Any other code is recorded as ERR, because a script's error can start
+ * with any word, including a stored value.
+ */
 const CODE =
   /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
 /** The start of a channel or pattern that may match keyspace notifications. */
@@ -127,7 +130,10 @@ export class CommandAudit {
   private current: OpenEvent | null = null;
   /** The pending commands, by sequence. Created on first use. */
   private sent: Map<number, OpenEvent> | null = null;
-  /** The file in which a queued command was recorded. The end of its transaction will be recorded there too. */
+  /**
+   * The audit file in which the open transaction's queued commands were recorded, or null if none were. The end of the
+   * transaction will be recorded there too.
+   */
   private queuedIn: AuditFileName | null = null;
 
   constructor(
@@ -197,7 +203,8 @@ export class CommandAudit {
   }
 
   /**
-   * Returns null if the command shouldn't be recorded. Scripts and scans may touch any key, so they match every prefix.
+   * Returns the keys to record, or null if the command shouldn't be recorded. Scripts and scans may touch any key, so
+   * they match every audited prefix.
    */
   private sampledKeys(user: string, command: Command, args: Arguments): string[] | null {
     const { keys, categories } = command;
@@ -341,8 +348,8 @@ function escapeCharacter(character: string): string {
 }
 
 /**
- * Returns a test for the arguments that may be passwords. A mistyped command can have its password anywhere, so for
- * commands that take one, only arguments that are known to be harmless are shown.
+ * Returns a function that tests whether an argument may be a password. In a mistyped command, the password can be in
+ * any position. So if a command takes a password, only the arguments that are known to be harmless are shown.
  */
 function secretsOf(args: Arguments): (index: number) => boolean {
   if (isWord(args, 0, 'auth')) return (index) => index > 0;

@@ -113,7 +113,9 @@ export class CommandRunner
   private waiterCounts: PendingCounts | null = null;
   /** True if the last blocking command didn't have to wait. */
   private isBusyWorker = false;
-  /** True if the last command was put back because it may block and earlier commands are still pending. */
+  /**
+   * True if the last command was put back into the parser, because it may block and earlier commands are still pending.
+   */
   private waitsToBlock = false;
   /** True if the last command was put back because it has to wait for earlier reads. */
   private isPutBack = false;
@@ -240,8 +242,8 @@ export class CommandRunner
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
-      // A tracking client reads from the leader, because a replica may be behind an invalidation that the client
-      // already has.
+      // A tracking client always reads from the leader. A replica may not have applied a change yet for which the
+      // client has already received an invalidation.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.refuse(redirect);
@@ -310,8 +312,8 @@ export class CommandRunner
   }
 
   /**
-   * Rejects a command because of its size, permissions or quotas, and keeps the commands that depend on it from
-   * running.
+   * Rejects a command because of its size, permissions or quotas. It also keeps dependent commands from running, such
+   * as the commands that were pipelined after a rejected MULTI or SELECT.
    */
   private deny({ name, node }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
@@ -333,7 +335,7 @@ export class CommandRunner
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     this.login.audit.onQueued();
-    // Queuing reads no keys.
+    // Queuing a command reads no keys, so it counts no hits or misses.
     server.encoder.values = server.encoder.nulls = 0;
     writeSimple(this.beginReply(), 'QUEUED');
     this.endReply(Outcome.ok);
@@ -437,7 +439,7 @@ export class CommandRunner
 
   // Blocking commands.
 
-  /** Returns null if the current command is sent like any other. */
+  /** Returns what the current command waits for, or null if it needs no `Waiter` and is sent like any other command. */
   private waitOf(command: Command): Wait | ArgumentError | null {
     const { args, server, client } = this;
     try {

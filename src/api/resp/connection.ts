@@ -42,13 +42,14 @@ export interface ConnectionDeps extends CommandRunnerDeps {
   onClosed(connection: Connection): void;
 }
 
-/** Once the held replies reach this size, they are worth a separate write and are no longer held back. */
+/** Replies are held back so that they can be sent in one write, but only up to this size. */
 const HELD_BYTES_MAX = 16 * 1024;
 
 /**
- * A client that has fully closed its socket responds to any byte with a reset, after which writes fail. A client that
- * has only half-closed doesn't. To tell them apart, this many bytes are sent one at a time. That is enough for a reset
- * to get through a proxy, and shorter than any pop's reply.
+ * The number of probes, which are single bytes of a reply that are sent `PROBE_MS` apart. They show whether a client
+ * has fully closed its socket or has only half-closed it. A fully closed socket responds to any byte with a reset,
+ * after which writes fail. Five probes leave enough time for a reset to get through a proxy, and every pop's reply is
+ * longer than five bytes.
  */
 const PROBES = 5;
 export const PROBE_MS = 80;
@@ -73,7 +74,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private readonly flow: StreamFlowControl;
   /** True if reading stopped only because the turn's work budget was used up. */
   private waitsForTurn = false;
-  /** True if input is being buffered after a blocking command. Those commands haven't run yet. */
+  /** True if input is being buffered behind a blocking command. The buffered commands haven't run yet. */
   private readsAhead = false;
   /** True if the incomplete command is charged to the input budget. */
   private holdsInput = false;
@@ -175,7 +176,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     const { replies } = this.runner;
     replies.hasInputEnded = true;
     this.probesLeft = PROBES;
-    // If a try is waiting for a leader, closing is the only way to keep it from being sent.
+    // If a blocking command's pop is waiting for a shard leader, closing the connection is the only way to keep it from
+    // being sent.
     if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
@@ -358,13 +360,17 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'closed') this.deps.turns.scheduleAfterResult(this);
   }
 
-  /** A paused stream doesn't report that its client has closed, which may have happened long ago. */
+  /**
+   * Called when a blocked command has popped something. A paused stream doesn't report that its client has closed, so
+   * the client may be long gone. In that case, probe it before sending the reply.
+   */
   onUnblocked(): void {
     if (!this.flow.isReading) this.probesLeft = PROBES;
   }
 
   /**
-   * As in Redis, the replies to a pipeline are sent in one write, even though its shards respond at different times.
+   * Whether to hold back the replies that are ready. As in Redis, the replies to a pipeline are sent in one write, even
+   * though its shards respond at different times.
    */
   private holdsReplies(): boolean {
     const { replies, unanswered } = this.runner;
@@ -411,7 +417,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.checkOutput();
   }
 
-  /** Returns false if it closed the connection because the stream dropped the bytes and pops have to be put back. */
+  /**
+   * Writes bytes to the stream. If the stream has lost its connection and pops may have to be put back, closes the
+   * connection and returns false.
+   */
   private write(bytes: Uint8Array): boolean {
     const { output, count, pops } = this.runner.replies;
     this.deps.metrics.bytesOut.inc(bytes.length);
@@ -423,7 +432,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return false;
   }
 
-  /** Writes the next byte of the output, unless it would complete a pop's reply. */
+  /**
+   * Writes the next byte of the output as a probe. If that byte would complete a pop's reply, closes the connection
+   * instead.
+   */
   private probe(pops: UnwrittenPops): void {
     const { output } = this.runner.replies;
     if (this.awaitsProbe) return;
@@ -438,8 +450,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * The size of the replies that are waiting only for the client. Dropped replies count too. Otherwise the size of the
-   * kernel's buffers would determine whether a client that reads nothing is ever disconnected.
+   * The size of the replies that are waiting only for the client to read them. It includes the replies that were
+   * dropped for lack of space. Without them, a client that reads nothing might never be disconnected, depending on the
+   * size of the kernel's buffers.
    */
   private get readyBytes(): number {
     const { output, droppedBytes } = this.runner.replies;

@@ -36,8 +36,8 @@ import { ShardAccess, type CommandContext } from './command-context.js';
 import { AllShardsCommand } from './multi-shard/all-shards-command.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
 
-// Validation. A command that fails it isn't sent to any shard. Most clients pipeline the commands after MULTI without
-// waiting for its reply, so those commands must not run as if there were no transaction.
+// Validation. A command that fails validation isn't sent to any shard. Most clients pipeline the commands after MULTI
+// without waiting for its reply. So if MULTI is rejected, those commands must not run as if there were no transaction.
 
 /** Redis treats a MONITOR client like a replica. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
@@ -46,7 +46,8 @@ const SCRIPTS_DISABLED =
   'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
 
 /**
- * Returns the error if the command may not run now, and otherwise ''. `command` is the row's command or its subcommand.
+ * Returns an error text if the command may not run now, and otherwise ''. `command` is the command of `spec`, or one of
+ * its subcommands.
  */
 export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
   if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
@@ -80,13 +81,16 @@ function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): 
   );
 }
 
-/** A transaction's commands are checked when they are queued, so its user must not change. */
+/**
+ * Whether the command logs in. That isn't allowed in a transaction, because its commands are checked against the user's
+ * permissions when they are queued.
+ */
 function isLogin({ name }: CommandSpec, args: Arguments): boolean {
   if (name === 'hello') for (let at = 2; at < args.count; at++) if (isWord(args, at, 'auth')) return true;
   return name === 'auth';
 }
 
-/** `command` is the row's command, or the subcommand given in the arguments. */
+/** Runs a command. `command` is the command of `spec`, or the subcommand given in the arguments. */
 export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
   const run = spec.node === undefined ? undefined : spec.functionOf(command);
   c.server.scratch.reset();
@@ -184,7 +188,10 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   for (const shard of shards) c.submitPart(shard.firstSlot);
 }
 
-/** If the shard map is known, a keyspace without shards is simply empty. */
+/**
+ * Replies when there is no shard to send the command to. If the shard map is known, this node just leads no shard, so
+ * its keyspace is empty.
+ */
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   if (join !== 'sum') return c.replyOk();

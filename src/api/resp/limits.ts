@@ -28,20 +28,21 @@ export const NAME_BYTES_MAX = 1024;
 
 /** The fraction of `limits.outputBytesMax` that one client's buffered replies may use. */
 export const KEPT_REPLIES_SHARE = 3 / 8;
-/** The fraction that a single reply may use. The two fractions add up to less than 1. */
+/** The fraction of `limits.outputBytesMax` that a single reply may use. The two fractions add up to less than 1. */
 export const SINGLE_REPLY_SHARE = 1 / 2;
 /** The size limit of a listing such as SLOWLOG GET or PUBSUB CHANNELS. */
 export const LISTING_BYTES_MAX = 8 * 1024 * 1024;
 /**
- * Output is written in pieces of this size, each after the client has read the previous one. That shows whether the
- * client is reading.
+ * Output is written in pieces of this size, each after the client has read the previous piece. That lets the node see
+ * whether the client is still reading.
  */
 export const OUTPUT_PIECE_BYTES = 256 * 1024;
 /** How many bytes of a large MGET's values are read at a time. */
 export const PAGE_BYTES = 2 * 1024 * 1024;
 /**
- * A read can't be resent once a later write has been sent. A write therefore waits while its connection is reading more
- * values than could be buffered, assuming that each has this size.
+ * The assumed size of a value that hasn't been read yet. If the values that a connection is reading wouldn't fit in its
+ * buffer at this size, its next write waits. Otherwise a read whose reply had to be dropped couldn't be resent, because
+ * it would see the later write.
  */
 export const ASSUMED_VALUE_BYTES = 48 * 1024;
 

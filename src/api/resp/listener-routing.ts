@@ -109,15 +109,16 @@ export class ListenerRouting {
         isPlaced ||= placement !== undefined;
       }
     }
-    // A client computes a placed key's ordinary hash slot, so after a MOVED it would come back here. Let the gateway
-    // forward the command.
+    // Don't redirect for a placed key. The client would compute the key's ordinary hash slot, and so would come back
+    // here after a MOVED. Let the gateway forward the command instead.
     if (slot < 0 || isPlaced) return '';
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;
     const leader = directory.leaderOf(shard);
     if (leader === 0 || leader === directory.nodeId) return '';
     if (anyReplica && directory.servesAnyReads(shard)) return '';
-    // The new leader may not have the new map yet, and would send the client back.
+    // Don't redirect if the slot has just moved. The new leader may not have the new map yet, and would send the client
+    // back.
     if (this.hasJustMoved(slot, shard)) return '';
     const address = respAddressOf(directory, leader, 'moved');
     return address === null ? SLOT_DOWN_TEXT : `MOVED ${slot} ${address.host}:${address.port}`;

@@ -17,7 +17,7 @@ import {
 import type { Scope } from './listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;
-/** Lines beyond this rate aren't sent to other nodes, because they share a link with commands. */
+/** Lines beyond this rate aren't sent to other nodes, because the lines use the same link as commands. */
 const SENT_BYTES_PER_SECOND = 8 * 1024 * 1024;
 /** The limit on the lines that are queued for the next turn. */
 const WAITING_BYTES_MAX = 4 * 1024 * 1024;

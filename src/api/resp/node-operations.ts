@@ -44,7 +44,7 @@ export interface DatabaseFacts {
   readonly keys: number;
   /** The number of keys that have a TTL. */
   readonly expires: number;
-  /** Their average TTL, or 0 if unknown. */
+  /** The average TTL of the keys that have a TTL, or 0 if unknown. */
   readonly averageTtlMs: number;
 }
 

@@ -46,7 +46,7 @@ export class RespParser implements Arguments, WordSink {
   /** The bytes that contain the current command's arguments. */
   bytes: Uint8Array = NO_BYTES;
   count = 0;
-  /** Set when `next` returns `error`. It doesn't include the leading '-'. */
+  /** The error text after `next` returns `error`, without the leading '-'. */
   error = '';
   /** The error text after `next` returns `oversized`. The command's name is then its only argument. */
   excess = '';
@@ -212,7 +212,7 @@ export class RespParser implements Arguments, WordSink {
     }
   }
 
-  /** `*COUNT\r\n` */
+  /** Parses `*COUNT\r\n`. */
   private readCount(): Parsed {
     const cr = this.findLineEnd(CR, 'too big mbulk count string');
     if (cr < 0) return this.error === '' ? Parsed.more : Parsed.error;
@@ -321,10 +321,10 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Returns the end of the line at `position`. Returns -1 if the line is incomplete, or if it is too long, in which
-   * case `error` is set. The length check doesn't depend on whether the end has arrived, so chunking makes no
-   * difference. A CR ends a line only once the next byte has arrived, because Redis skips both without checking the
-   * second.
+   * Returns the end of the line that starts at `position`. Returns -1 if the line is incomplete or too long. If it is
+   * too long, `error` is also set. The length is checked whether or not the line's end has arrived, so chunking makes
+   * no difference. A CR ends a line only once the byte after it has arrived. As in Redis, that byte is skipped without
+   * being checked.
    */
   private findLineEnd(terminator: number, tooLong: string): number {
     const buffer = this.buffer;
@@ -381,9 +381,10 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Grows to the next power of two, but not past the end of the current argument plus one line. If that end is only
-   * slightly past the power of two, grows to it right away. Otherwise an 8 MiB value would be copied again because of
-   * the few bytes before it.
+   * Returns the new buffer size for `bytes` bytes. It is normally the next power of two, but never more than the
+   * current argument needs, plus one line. If the argument needs only slightly more than the power of two, the buffer
+   * grows to that size right away. Otherwise an 8 MiB value would be copied once more just because of the few bytes
+   * before it.
    */
   private capacityFor(bytes: number): number {
     if (this.bulkLength < 0) return roundUp(bytes);
@@ -430,7 +431,7 @@ export interface WordSink {
 
 /**
  * Splits `line[start, end)` into words, and writes them to `out` without their quotes. Returns false if a quote isn't
- * closed.
+ * closed, or if a closing quote isn't followed by whitespace.
  */
 function splitInline(
   line: Uint8Array,

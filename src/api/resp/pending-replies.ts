@@ -7,8 +7,8 @@
  *   early:     the bytes of all early replies; each slot has its own start and end
  *
  * If there is no space for a read's reply, the read is postponed. Its reply is dropped, and the command is resent when
- * there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only while running the read later makes no
- * difference. So a postponed read is never followed by a write, or by another read whose reply is kept.
+ * there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only if the client can't tell that the
+ * read ran later. So a postponed read is never followed by a write, or by another read whose reply is kept.
  *
  *   waiting --result in its turn--> sent
  *     | ^ \--result before its turn--> early --its turn comes--> sent
@@ -120,7 +120,7 @@ export class PendingReplies {
     this.slots.commandBytes[slot] = end - start;
   }
 
-  /** Records that the command must not be resent, which also means that no earlier read can be. */
+  /** Records that the command must not be resent. No earlier read can be resent then either. */
   markNotResendable(sequence: number): void {
     this.lastNotResendable = sequence;
   }
@@ -147,8 +147,8 @@ export class PendingReplies {
   }
 
   /**
-   * Postpones a resendable read whose result had `bytes` bytes. Later reads with early replies are postponed too,
-   * because they would otherwise show an older state than this one.
+   * Postpones a resendable read whose result had `bytes` bytes. Later reads that already have early replies are
+   * postponed too. Otherwise they would show an older state than this read does when it is resent.
    */
   postpone(sequence: number, bytes: number): void {
     const slot = this.waitingSlot(sequence);
@@ -459,7 +459,8 @@ class ResendBuffer {
   /** Copies a command into the buffer, and returns its position. */
   add(source: Uint8Array, start: number, end: number): number {
     const { writer } = this;
-    // Positions are doubles. Storing one in `writer.length` would make V8 recompile all code that uses a `ByteWriter`.
+    // `| 0` converts the result to an integer. Positions are doubles, and storing a double in `writer.length` would
+    // make V8 recompile all code that uses a `ByteWriter`.
     const droppedBytes = (this.firstKept - this.base) | 0;
     // Compact only if that moves fewer bytes than were dropped.
     if (droppedBytes > writer.length / 2 && writer.length + end - start > writer.buffer.length) {
@@ -507,8 +508,9 @@ export class PendingParts {
   private cursorsToQuery: number[] = [];
 
   /**
-   * Whether later commands have to wait for an incomplete command. That command is either a scan, which must not see
-   * their effects in the shards that it reads last, or a transaction that determines what they mean.
+   * Whether later commands have to wait for an incomplete command. They wait for a scan, because it must not see their
+   * effects in the shards that it reads last. They also wait for a transaction whose outcome affects them, such as one
+   * that contains SELECT.
    */
   get isBlocked(): boolean {
     return this.blocking !== null;

@@ -4,8 +4,8 @@
  *
  * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply, it
  * is dropped, and its read is resent once the client has received the earlier replies
- * (docs/decisions/0029-replies-that-wait.md). An MGET that is too large even for that is read in pages, and each page
- * is sent before the next one is read.
+ * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
+ * read in pages, and each page is sent before the next page is read.
  */
 import {
   assert,
@@ -89,7 +89,7 @@ export interface ReadResender extends CommandResender {
 
 export class ReplyQueue {
   readonly output = new ReplyOutput();
-  /** Null until a pop has taken something. */
+  /** The pops whose replies haven't been written yet. Null until a pop has taken something. */
   pops: UnwrittenPops | null = null;
   /** True once the client has finished sending. It may have disconnected. */
   hasInputEnded = false;
@@ -269,8 +269,8 @@ export class ReplyQueue {
   }
 
   /**
-   * Call this for a command that will be sent in a later turn. An earlier read must not be postponed, or it would see
-   * that command's effects.
+   * Call this for a command that will be sent in a later event loop turn. It keeps earlier reads from being postponed,
+   * because a resent read would see this command's effects.
    */
   markNotResendable(sequence: number): void {
     this.pending.markNotResendable(sequence);
@@ -314,7 +314,7 @@ export class ReplyQueue {
     this.endReply(token, outcome, nowMs);
   }
 
-  /** Like `onResult`, but for a plain pop that took something. */
+  /** Like `onResult`, but for a pop such as LPOP whose elements must be put back if its reply is never written. */
   onPopResult(
     sequence: number,
     bytes: Uint8Array,
@@ -439,8 +439,8 @@ export class ReplyQueue {
   }
 
   /**
-   * Whether to resend a failed read, which is done only once. If a client requests a lot at once, the link to a leader
-   * may drop some results, and the read then succeeds when it is sent with fewer others.
+   * Whether to resend a failed read. Each read is resent only once. If a client requests a lot at once, the link to a
+   * leader may drop some results. The read usually succeeds when it is resent with fewer other reads in flight.
    */
   private isWorthResending(sequence: number, failure: ErrorReason | null): boolean {
     if (failure !== 'UNAVAILABLE' && failure !== 'OVERLOADED') return false;
@@ -452,7 +452,8 @@ export class ReplyQueue {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
     if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
-    // Wait for pending results, which may show an older state than a read that is sent now.
+    // Wait for the pending results first. They belong to later commands, but may show an older state than a read that
+    // is resent now.
     if (pending.unansweredCount > 0) return;
     let room = budget.keptBytesMax;
     while (pending.postponedCount > 0) {
@@ -587,8 +588,8 @@ class ReplyOutput {
   }
 
   /**
-   * Returns the next piece. Write it to the stream immediately, because the next reply overwrites a short piece. The
-   * stream copies short pieces.
+   * Returns the next piece. Write it to the stream immediately. A short piece is a view of `writer`, so the next reply
+   * overwrites it. That is safe after the write, because the stream copies short pieces.
    */
   take(bytesMax = OUTPUT_PIECE_BYTES): Uint8Array {
     if (this.sending.length === 0) {

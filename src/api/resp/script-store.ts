@@ -1,11 +1,11 @@
 /**
  * This node's cache of the scripts that clients can run by SHA-1 digest (EVALSHA). Shards have their own copies
- * (`ShardScripts`), so no shard depends on it.
+ * (`ShardScripts`), so no shard depends on this cache.
  *
- * A script that is loaded or run on one node is sent to the other nodes over the cluster bus. Those messages may be
- * lost, or may arrive after the client does, so the other nodes are queried before a client gets NOSCRIPT. When a node
- * connects, it is sent the most recently used scripts, so that they survive a rolling restart. That matters because
- * some libraries, such as bee-queue, load their scripts only once.
+ * A script that is loaded or run on one node is sent to the other nodes over the cluster bus. That message may be lost,
+ * or a client may ask another node for the script before the message arrives. So a node queries the other nodes before
+ * it replies with NOSCRIPT. When a node connects, it is sent the most recently used scripts, so that they survive a
+ * rolling restart. That matters because some libraries, such as bee-queue, load their scripts only once.
  */
 import {
   ByteReader,
@@ -254,7 +254,7 @@ function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number
 
 // A script's first line can declare options, as in `#!lua flags=no-writes`.
 
-/** The flags that Redis accepts. Only `no-writes` has an effect here, plus `no-cluster` for Redis Cluster clients. */
+/** The flags that Redis accepts. Only `no-writes` has an effect here. */
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
 
 export interface ScriptOptions {
@@ -291,7 +291,10 @@ function refuse(error: string): ScriptOptions {
   return { ...NONE, error };
 }
 
-/** How long a confirmation is trusted. The rest of `SCRIPT_KEPT_MS` covers delays and differences between clocks. */
+/**
+ * How long this node trusts a shard's confirmation that it has stored a script. The shard keeps the script for
+ * `SCRIPT_KEPT_MS`, which leaves a margin for delays and differences between clocks.
+ */
 const TRUSTED_MS = SCRIPT_KEPT_MS / 5;
 const RENEW_MS = TRUSTED_MS / 2;
 /** The delay before retrying after a shard couldn't store a script or didn't respond. */

@@ -207,7 +207,7 @@ class Server implements RespServer, ConnectionDeps {
       const kind = toShardChannel ? 'shardChannel' : 'channel';
       timers.soon(() => void this.messages.publish(kind, channel, message, null));
     };
-    // The setting may have changed.
+    // A change to the directory may include a change to the `notify.keyspaceEvents` setting.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(changes, timers, deps.metrics);
     this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });

@@ -47,7 +47,7 @@ export class ServerStatistics {
     return settings.isSlow(durationMs) && this.slowLog.onSlow(durationMs, clock.monoMs());
   }
 
-  /** `args` is null when the command's arguments were not kept. */
+  /** Adds a command to the slow log. `args` is null if its arguments were not kept. */
   listSlowCommand(
     name: string,
     args: readonly string[] | null,
@@ -290,7 +290,8 @@ class SlowLog {
   }
 
   /**
-   * `args` is null if the arguments weren't kept. At most one such command per second is logged, with only its name.
+   * Adds an entry. `args` is null if the arguments weren't kept. At most one such command is logged per second, and its
+   * entry shows only the command's name.
    */
   add(
     command: Omit<SlowCommand, 'id' | 'args'>,

@@ -3,7 +3,7 @@
  *
  *   early --its turn comes--> in the output --passed to the stream, which writes it--> settled
  *
- * When the connection closes, a pop is put back unless the last byte of its reply has been passed to the stream.
+ * When the connection closes, a pop's elements are put back, unless its whole reply has been passed to the stream.
  */
 import type { Pop } from '../../gateway/index.js';
 

@@ -46,10 +46,10 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
     const { method, action, request } = call;
     const right = deps.permissionFor(method, { ...request.create(), action } as Request);
     if (right === null) return [];
-    // Each call of `traceClient` starts or extends a trace.
+    // `traceClient` counts as a change, because each call starts or extends a trace.
     const route = routeOf(call, method === 'traceClient' ? { ...right, isChange: true } : right);
     if (method !== 'logLevel') return [route];
-    // The same call reads and changes the levels. It needs a second route, because a GET must not change anything.
+    // This call both reads and changes the log levels. A GET must not change anything, so changes get a second route.
     return [route, { ...routeOf(call, { ...right, isChange: true }), id: 'logLevelSet' }];
   });
 }
@@ -150,7 +150,10 @@ function without({ properties = {}, required = [] }: JsonSchema, names: readonly
   };
 }
 
-/** Generated messages describe themselves in JSON Schema, so that the SDK doesn't depend on zod. */
+/**
+ * Converts a JSON Schema to a zod schema. Generated messages describe themselves in JSON Schema, so that the SDK
+ * doesn't depend on zod.
+ */
 function zodOf(schema: JsonSchema): z.ZodType {
   const { type, format, description, enum: words, items = {}, maxItems = Infinity } = schema;
   if (type === 'integer') return integer(description, schema.minimum, schema.maximum);

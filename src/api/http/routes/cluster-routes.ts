@@ -16,7 +16,7 @@ import { flag, integer, list, object, oneOf, text, type Route, type RouteCall } 
 import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
 
 const FOLLOWED_MAX = 8;
-/** These requests are expensive, so they are repeated only every `COSTLY_ROUNDS` rounds. */
+/** These requests are expensive, so `/v1/live` repeats them at `COSTLY_ROUNDS` times its usual interval. */
 const COSTLY = /^(doctor|advice|slot-load|prefixes|load\/hour)/;
 const COSTLY_ROUNDS = 5;
 const historyField = () => ({
@@ -144,8 +144,8 @@ function adminReader(call: RouteCall, admin: readonly AdminRoute[], name: string
 }
 
 /**
- * Each request repeats on its own schedule, so a slow one doesn't delay the rest. Rounds are skipped while the client
- * isn't reading.
+ * Repeats a request, and sends an event whenever its response changes. Each request has its own schedule, so a slow
+ * request doesn't delay the others. The request is skipped while the client isn't reading.
  */
 function repeat(
   { deps: { timers, logger }, session: { correlationId } }: RouteCall,
@@ -216,8 +216,8 @@ interface Examination {
 }
 
 /**
- * Caches findings for callers with the same permissions, which determine the settings and prefixes that the findings
- * can include.
+ * Caches findings, and shares them between callers that have the same permissions. Permissions matter because they
+ * determine which settings and prefixes the findings can include.
  */
 export class RecentFindings {
   private readonly byPermissions = new WeakMap<Permissions, Examination>();
@@ -254,8 +254,8 @@ export class RecentFindings {
 }
 
 /**
- * Calls `onRefused` if a call fails because the caller disconnected or exceeded its quota. The findings may then be
- * wrong.
+ * Returns the sources from which the doctor reads its facts. They call `onRefused` if a call fails because the caller
+ * disconnected or exceeded its quota. The findings may then be wrong.
  */
 function sourcesFor({ deps, session }: Caller, onRefused: () => void): FactSources {
   const { timers } = deps;

@@ -211,10 +211,13 @@ async function deleteKey(call: RouteCall): Promise<HttpResponse> {
   return condition === 'none' ? ABSENT : conditionFailed(condition);
 }
 
-/** A number is the version that the key must have. */
+/** The condition of a write. A number is the version that the key must have. */
 type Condition = keyof typeof CacheSetCondition | number;
 
-/** A condition that can't be checked is rejected, because the write would otherwise happen unconditionally. */
+/**
+ * Reads the condition from the headers. An unsupported condition is rejected, because ignoring it would make the write
+ * unconditional.
+ */
 function conditionOf(request: HttpRequest): Condition {
   const [match, noneMatch] = [request.header('if-match'), request.header('if-none-match')];
   if (noneMatch !== '') {
@@ -306,8 +309,8 @@ export const scanRoute = (): Route =>
   });
 
 /**
- * The fields of the next `ScanOperation`. The slots below `firstSlot` have been scanned, under the placements with this
- * digest.
+ * The fields of the next `ScanOperation`. The slots below `firstSlot` have already been scanned. `placementsDigest`
+ * identifies the placements that were in effect at the time.
  */
 interface ScanPosition {
   readonly firstSlot: number;
@@ -472,7 +475,7 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
   }
 }
 
-/** The result doesn't include the value of a `get`. */
+/** Builds an operation's result. The caller adds the value of a `get` separately. */
 function resultOf(
   op: Operation['op'],
   { error, found, applied, version, number, ttlMs, value }: OperationResult,

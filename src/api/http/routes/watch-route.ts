@@ -20,7 +20,10 @@ import { binary, flag, list, object, text, type Route, type RouteCall } from '..
 
 const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
-/** This probe is returned once the client has all changes from before the request. */
+/**
+ * The probe number that is sent with the request. The node returns it once the client has all changes from before the
+ * request.
+ */
 const PROBE = 1;
 
 export const watchRoute = (): Route => ({
@@ -99,7 +102,8 @@ async function watch(call: RouteCall): Promise<null> {
           if (ofShard.ended) positions.delete(ofShard.shard);
           else positions.set(ofShard.shard, ofShard.position);
         }
-        // Resuming from a position that lacks a shard would start that shard from the present, and miss changes.
+        // Send a position only once it covers all shards. A client that resumed from an incomplete position would start
+        // the missing shards from the present, and miss changes.
         hasAllShards ||= response.probe === PROBE || positions.size >= watchedCount;
         if (hasAllShards) events.send('position', '{}', positionsToText(clusterId, positions));
         if (!isReady && response.probe === PROBE) events.send('ready', '{}');

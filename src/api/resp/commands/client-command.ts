@@ -30,7 +30,9 @@ import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 
 // Helpers that run a CLIENT subcommand on all nodes in the listener's scope, and reply once all nodes have responded.
 
-/** `write` writes the reply, unless a node failed. It may return an outcome other than `ok`. */
+/**
+ * Runs the request, and replies. If no node failed, `write` writes the reply. It may return an outcome other than `ok`.
+ */
 function replyForClients(
   c: CommandContext,
   request: ClientsRequest,
@@ -100,7 +102,9 @@ function killByAddress(c: CommandContext): void {
   });
 }
 
-/** Returns 1 if the caller matches. The caller still gets the reply. */
+/**
+ * Closes the caller's own connection if it matches the filters, and returns 1 if so. The caller still gets the reply.
+ */
 function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number {
   const caller = c.server.client(c.id);
   if (caller === undefined || !matcherOf(filters, c.nowMs)(caller)) return 0;
@@ -163,7 +167,7 @@ function runSwitch(c: CommandContext): void {
   c.replyError(SYNTAX_ERROR);
 }
 
-/** OFF and SKIP already suppress their own replies. */
+/** CLIENT REPLY. The OK at the end isn't sent for OFF and SKIP, because they already apply to their own reply. */
 function runReply(c: CommandContext): void {
   const { args, client } = c;
   if (isWord(args, 2, 'on')) client.wantedReplies = 'on';

@@ -1,6 +1,6 @@
 /**
- * CLUSTER, READONLY, READWRITE and ASKING, which Redis Cluster clients send. The replies have the format of Redis 7.0,
- * and list the nodes that have the same kind of listener as the one that the client uses (cluster-topology.ts).
+ * CLUSTER, READONLY, READWRITE and ASKING, which Redis Cluster clients send. The replies have the format of Redis 7.0.
+ * They list only the nodes that have a listener of the kind that the client is connected to (cluster-topology.ts).
  */
 import { SLOT_COUNT, type ByteWriter, type Slot } from '../../../base/index.js';
 import {

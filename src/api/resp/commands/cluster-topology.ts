@@ -1,7 +1,7 @@
 /**
- * The cluster topology for CLUSTER replies. It lists the nodes that have the same kind of listener as the one that the
- * client uses, each as the master of the slots that it leads. It is rebuilt for each reply from this node's current
- * view.
+ * The cluster topology for CLUSTER replies. It lists the nodes that have a listener of the kind that the client is
+ * connected to (`forward` or `moved`). Each node is shown as the master of the slots that it leads. The topology is
+ * rebuilt for each reply from this node's current view.
  *
  * Slots belong to no node while their leader is unknown or has no such listener.
  */
@@ -84,7 +84,7 @@ const ID_HASHES = 4;
 
 /**
  * Returns the 40-digit hex ID by which Redis clients know a node. The last eight digits are the node ID, which makes it
- * unique in the cluster. The rest is a hash of the cluster ID, which distinguishes clusters.
+ * unique in the cluster. The rest is a hash of the cluster ID and the node ID, which distinguishes clusters.
  */
 export function clusterNodeId(clusterId: string, nodeId: NodeId): string {
   let id = '';

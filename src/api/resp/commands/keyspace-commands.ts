@@ -39,11 +39,12 @@ import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-s
 
 // Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //
-// A call reads only one shard. After a split, the cursor continues in the first part of its range, and then reads the
-// remaining part from the beginning. After a placement change, the scan restarts.
+// A call reads only one shard. If that shard is split during the scan, the scan continues in the part with the lower
+// slots, and then reads the other part from the beginning. After a placement change, the scan restarts.
 //
-// A `moved` listener scans only the shards that its node leads. A hand-over may move keys to a node whose scan is
-// already past them, so after a hand-over the scan restarts and covers all shards.
+// A `moved` listener scans only the shards that its node leads, because a cluster client scans each node separately. A
+// hand-over may move keys to a node that the client has already scanned. So after a hand-over, the scan restarts and
+// covers all shards.
 
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
@@ -79,7 +80,7 @@ interface ScanPlan {
   readonly from: ScanCursor;
   /** The start of a scan of all shards. */
   readonly restart: ScanCursor;
-  /** The digest of the node's placements, to which the cursor refers. */
+  /** The digest of this node's placements. The cursor is valid only for these placements. */
   readonly digest: number;
   /** The shards to scan, in slot order, or null for all shards. */
   readonly ledShards: readonly SlotRange[] | null;
@@ -149,7 +150,8 @@ class ScanCall extends KeyScan {
       ledShards === null
         ? lastSlot + 1
         : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
-    // Without a hash, the last slot is ignored. This value only keeps the cursor from being 0.
+    // The restart cursor has hash 0, so its last slot is ignored. Setting `lastSlot` to 0 only keeps the cursor's
+    // number from being 0, which would end the scan.
     if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
     else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
     else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });
@@ -235,8 +237,9 @@ function runRandomKey(c: CommandContext): void {
 
 /**
  * RANDOMKEY picks a random shard and hash, and returns the first key after that hash. If the shard is empty, it tries
- * the next one. The distribution isn't uniform, because keys after wide gaps between hashes and keys in small shards
- * are more likely. In a transaction, it queries all shards at once, and takes the first key in the same order.
+ * the next shard. The distribution isn't uniform: a key is more likely to be picked if its shard is small, or if there
+ * is a wide gap before its hash. In a transaction, all shards are queried at once, and the first shard that isn't empty
+ * provides the key.
  */
 class RandomKeyScan extends MultiShardScan {
   private key: Uint8Array | null = null;

@@ -75,7 +75,7 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   if (slot < 0) return;
   const { scratch } = server;
   const argumentCount = args.count - firstArgument;
-  // For a cross-shard script, it isn't known yet which shard will run it.
+  // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
   const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
   const isKnown = isStored || c.sharesScript?.(slot, script) === true;
   beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
@@ -87,8 +87,8 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
 }
 
 /**
- * Returns a slot of the shard that runs the script, `ACROSS_SHARDS`, or -1 after replying with an error. Empty keys are
- * ignored, because BullMQ passes empty strings for unused keys.
+ * Returns a slot of the shard that runs the script, or `ACROSS_SHARDS`. Returns -1 after replying with an error. Empty
+ * keys are ignored, because BullMQ passes empty strings for unused keys.
  */
 function slotOfScript(c: CommandContext, firstArgument: number): number {
   const { args } = c;
@@ -109,7 +109,10 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
   return firstArgument > FIRST_KEY ? slotAt(gateway, database, args, FIRST_KEY) : slotWithoutKeys(c);
 }
 
-/** Returns the slot of a placed database, or of the first argument that starts with a placed prefix, or else 0. */
+/**
+ * Chooses the slot for a script without keys. If the client's database has a placement, that decides the slot.
+ * Otherwise the first argument that starts with a placed prefix does. If there is neither, the slot is 0.
+ */
 function slotWithoutKeys({ args, client, server }: CommandContext): number {
   const { placements } = server.gateway;
   let placement = placements.ofDatabase(client.database);
@@ -135,7 +138,10 @@ function runExists(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Fetches from other nodes any scripts in the arguments `first` to `last` that this node doesn't have. */
+/**
+ * Takes the digests in arguments `first` to `last`, and fetches the scripts that this node doesn't have from other
+ * nodes. Returns true if there is nothing to fetch. Otherwise calls `done` later.
+ */
 function findScripts(
   { scripts }: CommandServer,
   args: Arguments,

@@ -30,7 +30,9 @@ const KEY_VERSION = commandNamed('key-version');
 class WatchScan extends MultiShardScan {
   readonly keptBytes = 0;
   private readonly keys: readonly Uint8Array[];
-  /** The key that each cursor is reading. A cursor then skips ahead by `cursorCount` keys. */
+  /**
+   * The index of the key that each cursor is reading. After each read, the cursor skips ahead by `cursorCount` keys.
+   */
   private readonly keyOfCursor: number[] = [];
 
   /** The keys start at argument 1. */
@@ -96,7 +98,7 @@ function runExec(c: CommandContext): void {
   if (!isFailed && !watched?.isBroken) return c.runTransaction();
   transaction.end();
   if (isFailed) return c.replyError('EXECABORT Transaction discarded because of previous errors.');
-  // The watched keys' versions are unknown, so the keys may have changed.
+  // A WATCH failed, so the watched keys' versions are unknown. Reply as if one of the keys had changed.
   writeNullArray(c.beginReply(), c.client.version);
   c.endReply(Outcome.ok);
 }

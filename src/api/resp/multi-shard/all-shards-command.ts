@@ -2,10 +2,11 @@
  * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction, by having each shard run the command on all of its
  * keys.
  *
- * The gateway runs each part on exactly the keys that this node's map assigns to its shard. If it can't, it returns
- * STALE_MAP and has a newer map (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new
- * shards. If one of those shards also has keys that were already processed, a count restarts and a flush is repeated
- * there. A swap can't be repeated, so it is reported as partially applied.
+ * The gateway runs each shard's part on exactly the keys that this node's map assigns to that shard. If keys have
+ * moved, the gateway gets a newer map and returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are
+ * then sent to their new shards in another round. One of those shards may also have keys that were already processed.
+ * In that case, DBSIZE starts over, and a flush is repeated in that shard. SWAPDB can't be repeated, so it is reported
+ * as partially applied.
  */
 import {
   areSameSlots,
@@ -35,7 +36,7 @@ import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 import { ScatterGather } from './scatter-gather.js';
 
-/** The maximum number of rounds. Only a hand-over causes another round after the first. */
+/** The maximum number of rounds of queries. There is more than one round only after a hand-over. */
 const ROUNDS_MAX = 16;
 const DBSIZE = commandNamed('dbsize');
 
@@ -47,8 +48,8 @@ export class AllShardsCommand implements QueryingCommand {
   private activeCursors: number;
   private rounds = 1;
   /**
-   * The slot ranges of the shards that this round hasn't queried yet, in reverse order, and the placements that they
-   * refer to.
+   * The slot ranges of the shards that this round hasn't queried yet, in reverse order, and the placements under which
+   * the ranges were computed.
    */
   private unasked: SlotRange[];
   private placements: KeyPlacements;
@@ -135,7 +136,7 @@ export class AllShardsCommand implements QueryingCommand {
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
     const { command, results } = this;
-    // The node of a `moved` listener may no longer lead any shard.
+    // There may be no results, because a node with a `moved` listener may no longer lead any shard.
     if (results.length === 0) {
       const zero = new ByteWriter(16);
       putInt(zero, 0);

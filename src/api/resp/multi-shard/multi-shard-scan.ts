@@ -1,9 +1,10 @@
 /**
- * The base class of commands that send a series of queries until their reply is complete: SCAN, KEYS and RANDOMKEY.
+ * The base class of commands that send a series of queries until their reply is complete, such as SCAN, KEYS and
+ * RANDOMKEY.
  *
  * A scan has one or more cursors, which read different shards in parallel. Each cursor has one query in flight, and
- * sends the next one in the following event loop turn, so that other clients' commands can run in between. All queries
- * are reads. If one fails, the whole scan fails, and the other results are dropped.
+ * sends its next query in the following event loop turn, so that other clients' commands can run in between. All
+ * queries are reads. If a query fails, the whole scan fails, and the other results are dropped.
  */
 import {
   assert,
@@ -203,8 +204,8 @@ export abstract class KeyScan extends MultiShardScan {
   protected abstract onPage(cursor: number): boolean;
 
   /**
-   * Called after the last key in the slots that the shard owns. Returns true if the cursor was moved to
-   * other slots and should continue.
+   * Called after the last key of the range's slots that the shard owns. Returns true if the cursor was moved to other
+   * slots and should continue.
    */
   protected abstract onRangeEnd(cursor: number): boolean;
 
@@ -239,7 +240,7 @@ export abstract class KeyScan extends MultiShardScan {
 export abstract class SlotsScan extends KeyScan {
   /** The ranges that no cursor has started yet. The next range is last. */
   private open: ScanRange[];
-  /** Null before the first page. */
+  /** The digest of the placements that the pages were read under, or null before the first page. */
   private placementsDigest: number | null = null;
   private restarts = 0;
   /** For each cursor, the value of `restarts` when it got its range. */

@@ -1,11 +1,11 @@
 /**
  * An MGET whose reply is too large to buffer for one client. It reads the keys in pages, and sends each page's values
  * before it reads the next page, so its reply can have any size. Each page is read atomically. On a `fast` listener,
- * that applies only to the page's keys within one shard.
+ * only the page's keys within one shard are read atomically.
  *
- * It runs alone. It is the connection's oldest pending command, and no later command is sent until it finishes. Once
- * the reply has started, the only way to report a failure is to close the connection, so a failed page is retried
- * first.
+ * A paged MGET runs alone. It is the connection's oldest pending command, and no later command is sent until it
+ * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page
+ * is retried before giving up.
  */
 import { copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { Command } from '../../../kv/index.js';
@@ -21,7 +21,7 @@ import {
 } from '../../../kv/index.js';
 import type { ScatterGather } from './scatter-gather.js';
 
-/** The size of the header and the command ID (kv/encoding/command-encoding.ts). */
+/** The offset of the keys in the encoded command, after its header and command ID (kv/encoding/command-encoding.ts). */
 const KEYS_AT = COMMAND_HEADER_BYTES + 2;
 /** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 4;

@@ -198,7 +198,7 @@ const KEYS_KEPT_MAX = 64 * 1024;
 export class KeySplitter {
   /** The number of keys in the command. */
   keyCount = 0;
-  /** 0 if the shard map is unknown. */
+  /** The number of parts, or 0 if the shard map is unknown. */
   partCount = 0;
   /** The part of each key. */
   private part = new Int32Array(KEYS_INITIAL);

@@ -44,14 +44,18 @@ import {
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
-/** A request stops waiting for responses after this many sweeps. */
+/** A request stops waiting for responses after this many sweeps. A sweep runs every `SWEEP_MS`. */
 const SWEEPS_MAX = 4;
 /** The size limit of one node's list of subscriptions. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
-/** The fixed work of listing a name, and its fixed size in a listing. */
+/**
+ * The fixed units of work (sliced-work.ts) for listing a name, and the fixed number of bytes that it adds to a listing.
+ */
 const NAME_UNITS = 128;
 const NAME_BYTES = 16;
-/** A node stays interested for this many sweeps after its last subscriber leaves, because clients come and go. */
+/**
+ * A node keeps requesting messages for this many sweeps after its last subscriber leaves, because clients come and go.
+ */
 const IDLE_SWEEPS = 20;
 
 /**
@@ -120,7 +124,7 @@ export class ClusterMessages implements BusListener {
   announce(done: () => void): boolean {
     this.scheduleSweep();
     const isKnown = this.interests.add(Interest.messages, done);
-    // Both interests are announced together, so there is no need to wait for the second one separately.
+    // The interests in messages and in key changes are announced together, so it is enough to wait for one of them.
     return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
   }
 
@@ -151,7 +155,8 @@ export class ClusterMessages implements BusListener {
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
     const take = (r: ByteReader): void => void (count += r.u32());
     const bytes = channel.length + message.length;
-    // Count one extra, because a full link can finish the request while the message is still being sent.
+    // Add 1 for the request, and 1 that is subtracted after sending. If a link is full, the request can finish during
+    // the loop below, and `done` must not be called inside this call.
     missing += 2;
     const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
     w.u8(KINDS.indexOf(kind));

@@ -1,10 +1,10 @@
-/** A helper for commands whose reply gives a guarantee that other nodes must acknowledge first. */
+/** A helper for commands such as SUBSCRIBE, which may reply only after other nodes have acknowledged a request. */
 import { EMPTY_BYTES } from '../../../base/index.js';
 import type { CommandContext } from '../command-context.js';
 
 /**
- * Holds back all further replies until `done` is called. `start` returns true if there is nothing to wait for, in which
- * case it doesn't call `done`.
+ * Calls `start`, and holds back all further replies until it calls `done`. If there is nothing to wait for, `start`
+ * returns true instead of calling `done`.
  */
 export function holdReplies(c: CommandContext, start: (done: () => void) => boolean): void {
   let isOver = false;

@@ -17,7 +17,9 @@ import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 
-/** The fixed work of generating one change's notifications, in addition to its key's bytes. */
+/**
+ * The units of work (sliced-work.ts) for generating one change's notifications, in addition to one unit per key byte.
+ */
 const CHANGE_UNITS = 1024;
 
 interface Notification {
@@ -74,8 +76,9 @@ export class KeyspaceNotifications implements KeyChangeListener {
   }
 
   /**
-   * Requests key changes while there are subscribers to notifications and the setting enables any. Returns false if
-   * `done` will be called later, once all shard leaders have acknowledged.
+   * Requests key changes from the shard leaders if a client is subscribed to notifications and the setting enables any.
+   * Otherwise withdraws the request. Returns false if the leaders have yet to acknowledge the request, in which case
+   * `done` is called once they have.
    */
   update(done: () => void = () => undefined): boolean {
     if (this.subscriptions.keyspaceCount > 0 && /[KE]/.test(this.events()))

@@ -15,8 +15,8 @@ import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 /** Receives push messages, which aren't replies to a command. */
 export interface PushReceiver {
   /**
-   * Copies `bytes[0, end)`, a RESP2 array that is converted to a push for RESP3. The message is sent after the replies
-   * to all commands so far. With `isUrgent`, it is also sent immediately.
+   * Sends the message `bytes[0, end)`, which is copied. It is a RESP2 array, and is converted to a push for RESP3. The
+   * message is sent after the replies to all commands so far. With `isUrgent`, an additional copy is sent immediately.
    */
   push(bytes: Uint8Array, end: number, isUrgent?: boolean): void;
 }
@@ -58,7 +58,7 @@ const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
 /** A subscription's memory overhead for its entries in two sets and a map. */
 export const SUBSCRIPTION_BYTES = 128;
 
-/** The fixed work per message, and the work of visiting one pattern. */
+/** The fixed units of work (sliced-work.ts) per message, and per pattern that is checked. */
 const MESSAGE_UNITS = 128;
 const PATTERN_UNITS = 8;
 /** Limits the number of arguments to one `String.fromCharCode` call. */
@@ -80,12 +80,14 @@ interface Delivery {
   readonly kind: 'channel' | 'shardChannel';
   /** True for a keyspace notification from a shard that another node leads. */
   readonly skipsClusterClients: boolean;
-  /** Views of the caller's bytes. They are replaced by copies if the message has to wait. */
+  /**
+   * The channel and message are views of the caller's bytes. They are replaced by copies if the message has to wait.
+   */
   channel: Uint8Array;
   message: Uint8Array;
   /** The number of clients that have received the message. */
   count: number;
-  /** Null until the message has to wait. */
+  /** Receives the final count. It is null unless the message has to wait. */
   done: ((count: number) => void) | null;
 }
 

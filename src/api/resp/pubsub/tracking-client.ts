@@ -75,8 +75,8 @@ export function pushInvalidation(
   }
   if (keys === null) writeNull(w, target.version);
   else w.bytes(keys);
-  // Send a full invalidation immediately. Without a leader, replies may take seconds, and the client shouldn't trust
-  // its cache for that long.
+  // Send an invalidation of all keys immediately, ahead of any pending replies. While a shard has no leader, those
+  // replies may take seconds, and the client shouldn't trust its cache for that long.
   receiver.push(w.buffer, w.length, keys === null);
 }
 

@@ -19,7 +19,7 @@ import { encodeKeys, type TrackingClient } from './tracking-client.js';
 
 /** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
-/** The fixed work of looking up a key or adding it to a set. */
+/** The fixed units of work (sliced-work.ts) for looking up a key or adding it to a set. */
 const KEY_UNITS = 32;
 
 /** The clients that track one prefix, and the keys with that prefix that have just changed. */
@@ -38,7 +38,7 @@ export class Tracking implements KeyChangeListener {
   private readonly changedAudiences = new Set<PrefixAudience>();
   private isFlushScheduled = false;
   private readonly w = new ByteWriter(256);
-  /** Buffers for encoding keys, for all clients of a prefix and for a single client. */
+  /** Buffers for encoding keys. One is for all clients of a prefix, and the other is for a single client. */
   private readonly ofAudience = new ByteWriter(256);
   private readonly ofOneClient = new ByteWriter(256);
   private readonly budget: TurnBudget;
@@ -64,7 +64,10 @@ export class Tracking implements KeyChangeListener {
     return { clients: clients.size, keys: keys.count, pairs: keys.pairCount, prefixes: prefixes.size };
   }
 
-  /** Returns false if `done` will be called later, once the client is guaranteed to get every invalidation. */
+  /**
+   * Starts tracking for a client. Returns true if the client is already guaranteed to get every invalidation. Otherwise
+   * calls `done` once it is.
+   */
   add(client: TrackingClient, done: () => void): boolean {
     this.clients.add(client);
     const { isBroadcast, prefixes } = client.options;
@@ -205,9 +208,9 @@ export class Tracking implements KeyChangeListener {
   }
 
   /**
-   * Schedules an invalidation of all keys. Unlike in Redis, the keys stay in the table. A client may cache a value
-   * whose reply arrives together with this message, as node-redis does, and would otherwise never get an invalidation
-   * for that key.
+   * Schedules an invalidation of all keys. Unlike in Redis, the keys stay in the tracking table. A value's reply may
+   * arrive together with this invalidation, and some clients, such as node-redis, still cache that value. If its key
+   * were removed from the table, the client would never get an invalidation for it.
    */
   private scheduleFlush(): void {
     if (this.isFlushScheduled || this.clients.size === 0) return;
@@ -233,8 +236,8 @@ export class Tracking implements KeyChangeListener {
 }
 
 /**
- * A very long key is tracked by its prefix. When any key with that prefix changes, its clients get an invalidation of
- * all keys.
+ * Returns the name under which a key is tracked. A very long key is truncated. When any key with the same truncated
+ * name changes, the clients that read it get an invalidation of all keys.
  */
 function trackedNameOf(bytes: Uint8Array, start: number, end: number): string {
   return nameOfBytes(bytes, start, Math.min(end, start + MAPPED_NAME_BYTES_MAX));
@@ -291,8 +294,8 @@ class TrackedKeys {
   }
 
   /**
-   * Keys may be removed during the iteration. Starting an iterator is slow after many removals, so reuse one for all of
-   * them.
+   * Iterates over the keys, which may be removed meanwhile. Creating an iterator is slow after many removals, so use a
+   * single iterator to remove several keys.
    */
   oldestFirst(): Iterable<string> {
     return this.clients.keys();

@@ -2,7 +2,8 @@
  * A transaction's commands that need no shard, such as PUBLISH and CONFIG. They run in order after the shards have run
  * the other commands. Some of them reply later, for example once other nodes have responded.
  *
- * The reply to EXEC is encoded afterward. Both steps take as many turns as they need.
+ * The reply to EXEC is encoded afterward. Running the commands and encoding the reply may each take several event loop
+ * turns.
  */
 import { ByteWriter } from '../../../base/index.js';
 import type { CommandSpec } from '../command-context.js';
@@ -65,8 +66,8 @@ export class LateCommands extends QueuedContext implements CommandContext {
     turns.startTiming();
     while (this.startedCount < commands.length && !this.awaitsNode && !turns.isWorkDone) {
       this.runCommand(commands[this.startedCount++] as LateCommand);
-      // A message that the client published to itself may have exceeded its output limit, in which case its queue is
-      // gone.
+      // A message that the client published to itself may have exceeded its output limit. The connection is then
+      // closed, and its queued commands are gone.
       if (this.client.isClosed) return reply.dropReplies();
     }
     const areStarted = this.startedCount === commands.length;
@@ -96,7 +97,8 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   /**
-   * The user may have been changed or disabled since EXEC began. A change to its rules marks the transaction as failed.
+   * Whether the user may still run the command. The user may have been changed or disabled since EXEC began. A change
+   * to the user's rules marks the transaction as failed, so only then is the command checked again.
    */
   private isStillAllowed(command: Command): boolean {
     const { args } = this;
@@ -162,7 +164,10 @@ export class LateCommands extends QueuedContext implements CommandContext {
     this.refuse();
   }
 
-  /** CLUSTER subcommands may query shards even though they have no keys. */
+  /**
+   * Rejects a late command that turns out to need shards. CLUSTER subcommands may query shards even though they have no
+   * keys.
+   */
   private refuse(): void {
     this.replyError('ERR this command queries shards, so it cannot be used in a transaction');
   }

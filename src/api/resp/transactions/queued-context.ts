@@ -91,7 +91,7 @@ export abstract class QueuedContext extends DirectReplies {
     this.replyError("ERR MONITOR isn't allowed for DENY BLOCKING client");
   }
 
-  /** Always false, because EXEC itself waits for earlier writes if any of its commands may need that. */
+  /** Always returns false. If any queued command may depend on earlier writes, EXEC has already waited for them. */
   hasUnansweredWrites(): boolean {
     return false;
   }

@@ -1,7 +1,8 @@
 /**
- * Encodes a client's queued commands as one transaction, or as one per shard on a `fast` listener, and creates the
- * reply that waits for the results. All connections share one builder, which holds the most recently built transaction.
- * A transaction that takes more than one turn keeps its builder, and the server gets a new one.
+ * Encodes a client's queued commands as one transaction, and creates the reply that waits for the results. On a `fast`
+ * listener, it encodes one transaction per shard instead. All connections share one builder, which holds the most
+ * recently built transaction. If building takes more than one event loop turn, the connection keeps that builder, and
+ * the server creates a new one.
  *
  * Data commands are encoded from the registry, just as outside a transaction, and become parts of the transaction.
  * Commands that need no shard run after the shards have responded (late-commands.ts), so a message is published only
@@ -116,7 +117,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       const bytesBefore = this.encodedBytes;
       this.addCommand(args.moveToNext());
       turns.addStep(this.encodedBytes - bytesBefore);
-      // Invalidations of tracked keys may have exceeded the client's output limit, in which case its queue is gone.
+      // Invalidations of tracked keys may have exceeded the client's output limit. The connection is then closed, and
+      // its queued commands are gone.
       if (this.client.isClosed) return false;
     }
     if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS)
@@ -224,7 +226,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.joined?.partOfResult.push(this.addToPart(slot, 1));
   }
 
-  /** Each cursor of the scan gets one query. If that isn't enough, the reply is an error. */
+  /**
+   * Adds a scan to the transaction. Each of its cursors gets only one query. If the scan needs more, its reply is an
+   * error.
+   */
   startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();

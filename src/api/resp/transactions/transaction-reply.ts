@@ -46,10 +46,16 @@ export class TransactionReply implements MultiShardCommand {
   keptBytes = 0;
   /** Called once, when it is known whether the shards ran their commands, and before the reply is written. */
   onDecided: ((hasRun: boolean) => void) | null = null;
-  /** Each command's part and row, or SPECIAL if its reply isn't a single shard result. */
+  /**
+   * For each command, the part that has its result and its row in the command table. Both are SPECIAL if its reply
+   * isn't a single shard result.
+   */
   private readonly parts: number[] = [];
   private readonly rows: number[] = [];
-  /** Created on demand, because most transactions have no special steps. */
+  /**
+   * The steps that produce the replies marked as SPECIAL, by command index. The map is created on demand, because most
+   * transactions have none.
+   */
   private special: Map<number, TransactionStep> | null = null;
 
   private writes: readonly boolean[] = [];
@@ -146,7 +152,7 @@ export class TransactionReply implements MultiShardCommand {
     return this.failure === null && this.refusal === null && !this.isAborted;
   }
 
-  /** The last result needs no copy if the reply is written immediately. */
+  /** Keeps a part's result. The last result needs no copy if the reply is written immediately. */
   private keep(part: number, reader: ByteReader, start: number, bytesMax: number): void {
     const size = reader.end - start;
     this.hasWritten ||= this.writes[part] as boolean;

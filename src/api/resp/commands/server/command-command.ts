@@ -33,7 +33,7 @@ import {
 } from '../../command-context.js';
 import { matchesGlob } from './config-command.js';
 
-/** The index of the command whose keys GETKEYS should return. */
+/** The argument index at which COMMAND GETKEYS finds the command to inspect. */
 const ASKED_AT = 2;
 const INFO_FIELDS = 10;
 

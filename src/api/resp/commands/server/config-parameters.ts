@@ -28,7 +28,7 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
   gb: 1024 ** 3,
 };
 
-/** The closest equivalent of each Redis policy. It never evicts keys that the Redis policy would keep. */
+/** The closest Quorate policy for each Redis eviction policy. It never evicts keys that the Redis policy protects. */
 const POLICIES: ReadonlyMap<string, string> = new Map([
   ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
   ['allkeys-lru', 'lru'],
@@ -43,7 +43,7 @@ export type Change = (done: OperationDone) => void;
 
 export interface Parameter {
   readonly name: string;
-  /** Null if the value comes from `CommandServer.node`. */
+  /** Returns the current value. It is null if the value comes from `CommandServer.node` instead. */
   readonly read: ((server: CommandServer) => string) | null;
   /** Returns the change that sets this value, or a description of why the value is invalid. */
   readonly prepare: (server: CommandServer, value: string) => Change | string;

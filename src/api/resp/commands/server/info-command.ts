@@ -8,8 +8,9 @@ import type { CommandContext, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../statistics.js';
 
-// The sections of INFO. A row has its Redis name if the node has an equivalent value. Rows about forks, Redis'
-// allocator and master-replica replication are either omitted or show what a Redis that doesn't use them would show.
+// The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks, no Redis
+// allocator and no master-replica replication. Fields about these features are omitted, or have the values that Redis
+// shows when the feature is unused.
 //
 // `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
 // shows.

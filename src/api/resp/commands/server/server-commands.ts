@@ -38,9 +38,9 @@ function runTime(c: CommandContext): void {
 }
 
 /**
- * Every acknowledged write is already on a majority of its shard's replicas, and replies are sent in command order. So
- * by the time WAIT's reply arrives, all earlier writes are guaranteed to be on this many replicas besides the leader,
- * and there is nothing to wait for.
+ * WAIT never has to wait. Every acknowledged write is already on a majority of its shard's replicas, and replies are
+ * sent in command order. So by the time WAIT's reply arrives, all earlier writes are on at least as many replicas as it
+ * reports, not counting the leader.
  */
 function runWait(c: CommandContext): void {
   const { args } = c;
@@ -53,13 +53,19 @@ function runWait(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** How many replicas besides the leader are guaranteed to have an acknowledged write, in any shard. */
+/**
+ * The number of replicas besides the leader that are guaranteed to have an acknowledged write. It is the minimum over
+ * all shards.
+ */
 function certainReplicas({ server }: CommandContext): number {
   const { shards } = server.directory.map();
   return shards.length === 0 ? 0 : Math.min(...shards.map(({ replicas }) => Math.floor(replicas.length / 2)));
 }
 
-/** Like WAIT, but counts the leader's disk and the other replicas' disks. Without fsync, none of them is guaranteed. */
+/**
+ * Like WAIT, but replies with two counts: the leader's disk, and the other replicas' disks. Without fsync, no write is
+ * guaranteed to be on disk, so both counts are 0.
+ */
 function runWaitAof(c: CommandContext): void {
   const { args, server } = c;
   const numbers = [1, 2, 3].map((at) => parseInteger(args.bytes, args.start(at), args.end(at)));
