@@ -8,7 +8,7 @@ import { totalBytes, type Message, type Raft } from '../raft/index.js';
 
 /** A batch is applied once it reaches this size. */
 const BATCH_BYTES = 32 * 1024;
-/** The size that each append message adds to the batch, on top of its entries. */
+/** Each append message counts as this many bytes toward `BATCH_BYTES`, in addition to the size of its entries. */
 const APPEND_BYTES = 1024;
 
 export class ApplyBatching {
@@ -21,8 +21,8 @@ export class ApplyBatching {
   }
 
   /**
-   * Called after the core has processed a message. Any message that isn't caused by client traffic, such as a vote
-   * request, flushes the batch.
+   * Called after the Raft core has processed a message. Appends and read rounds come from client traffic, so they let
+   * the batch grow. Any other message, such as a vote request, flushes the batch.
    */
   onMessage(message: Message): void {
     if (message.type === 'append') this.bytes += APPEND_BYTES + totalBytes(message.entries);

@@ -2,8 +2,9 @@
  * Manages the in-process readers of a replica's change feed. A reader reads events starting at a position, and is
  * notified when more are available.
  *
- * Invariants: a reader is notified at most once for each reply that left it waiting. Notifications happen during the
- * host's turn, but never while an entry is being applied. No reader sees a state that a snapshot is about to replace.
+ * Invariants: when a reply leaves a reader waiting for more events, the reader gets at most one notification until it
+ * reads again. Notifications happen during the host's turn, but never while an entry is being applied. No reader sees a
+ * state that a snapshot is about to replace.
  */
 import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
 import type { ChangeFeed, FeedAnswer, FeedPosition, Item } from '../kv/index.js';
@@ -26,9 +27,8 @@ export interface FeedState {
 
 export interface FeedReader {
   /**
-   * Appends the events after `from` to `out`, up to `bytesMax` but at least one. Use `FeedEvents` to decode them.
-   * Unless the reply is `changes`, `too_old` or `other_history`, the reader then waits and is notified when the reply
-   * would be different.
+   * Appends the events after `from` to `out`, up to `bytesMax` but at least one. Use `FeedEvents` to decode them. If
+   * the reply is `end`, `ahead` or `unavailable`, the reader is notified (`onMore`) when it is worth reading again.
    */
   read(from: FeedPosition, bytesMax: number, out: ByteWriter): FeedReply;
   /**

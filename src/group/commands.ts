@@ -22,7 +22,10 @@ export const CommandFlag = {
   readInLog: 0x10,
   /** The connection has reads pending on the shard, and this command must not be applied until they are answered. */
   afterReads: 0x20,
-  /** A write whose connection has nothing else pending on the shard, so it may overtake waiting writes. */
+  /**
+   * Marks a write whose connection has nothing else pending on the shard. If the write needs no memory, it may overtake
+   * writes that are waiting for memory.
+   */
   alone: 0x40,
 } as const;
 export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
@@ -65,9 +68,12 @@ export const ReadIndexSource = {
   lease: 1,
   /** This replica requests the index from the leader. */
   leader: 2,
-  /** Like `leader`, but for a bounded-staleness read, which fails with `TOO_STALE`. */
+  /** Like `leader`, but for a bounded-staleness read. If the request fails, the read is rejected with `TOO_STALE`. */
   leaderForStale: 3,
-  /** An index that this replica learned from the leader recently enough for the staleness bound, and has applied. */
+  /**
+   * This replica reuses an index that it got from the leader earlier. The index is recent enough for the read's
+   * staleness bound, and is already applied.
+   */
   learned: 4,
   /** Like `learned`, but this replica hasn't applied the index yet. */
   learnedNotApplied: 5,

@@ -8,7 +8,7 @@
  * entry is applied until it finishes.
  *
  * Invariants: entries are applied in index order without gaps. The reply to a write is sent only after this replica has
- * applied the write. A write batch is applied only after all earlier reads on the same connections are answered.
+ * applied the write. A write batch is applied only after the reads that its connections sent earlier are answered.
  */
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
@@ -32,7 +32,10 @@ export interface EntryApplierDeps {
   readonly feed: ChangeSubscriptions;
 }
 
-/** The maximum number of slices of long-running requests per turn, even if the turn has time left. */
+/**
+ * A long-running request runs in slices, with a pause after each. A turn runs at most this many slices, even if it has
+ * time left.
+ */
 const SLICES_PER_TURN_MAX = 8;
 
 export class EntryApplier implements EntryResults {
@@ -47,7 +50,10 @@ export class EntryApplier implements EntryResults {
   private entryMs = 0;
   /** Callbacks to run when the paused entry finishes. */
   private waiting: (() => void)[] = [];
-  /** The id of the newest read batch that had to wait for the last long-running entry. Reset to 0 once it has run. */
+  /**
+   * The id of the newest read batch that had to wait for the last long-running entry. Reset to 0 once that batch has
+   * run.
+   */
   private overdueReads = 0;
   private stopped = false;
   private readonly wake = (): void => {
@@ -157,8 +163,8 @@ export class EntryApplier implements EntryResults {
       if (machine.isApplying !== true) checkpoints.maybeStart();
       feed.afterSlice();
     }
-    // Run at least one read batch even if applying used up the time, so that writes can't starve reads. After a
-    // long-running read, give entries their turn.
+    // Run at least one read batch even if applying used up the time, so that writes can't starve reads. If a
+    // long-running read was resumed, run no further batches, so that entries can be applied next.
     const wasReadPaused = reads.isPaused;
     while (reads.run(untilMonoMs) && !wasReadPaused && clock.monoMs() < untilMonoMs) {
       /* each call runs one batch */
@@ -170,7 +176,10 @@ export class EntryApplier implements EntryResults {
     return canApplyMore || reads.canRun;
   }
 
-  /** Reads that waited for a long-running entry run before the next entry, which could otherwise delay them again. */
+  /**
+   * Whether reads that waited for a long-running entry can run now. They go before the next entry, which could be
+   * long-running too and delay them again.
+   */
   private mustYieldToReads(): boolean {
     if (this.overdueReads !== 0 && !this.deps.reads.canRunUpTo(this.overdueReads)) this.overdueReads = 0;
     return this.overdueReads !== 0;
@@ -178,7 +187,7 @@ export class EntryApplier implements EntryResults {
 
   /**
    * Serves the reads that the entry must not overtake. Returns false if some remain, either because time ran out or
-   * because they are waiting for a read index. The read index wakes the replica when it arrives.
+   * because they are waiting for a read index. The replica is woken when the read index arrives.
    */
   private answerReadsBefore(entry: Entry, readBarrier: number, untilMonoMs: MonoMs): boolean {
     const { reads } = this.deps;
@@ -229,7 +238,10 @@ export class EntryApplier implements EntryResults {
     }
   }
 
-  /** Handles an exception from the state machine in the current or previous entry, and fails the pending commands. */
+  /**
+   * Handles an exception that the state machine threw while applying an entry or copying the last entry's large values.
+   * Fails the entry's unanswered commands.
+   */
   private failure(cause: unknown): MachineFailure {
     if (this.host.isExiting === true) throw cause;
     const { replica, batch } = this;
@@ -237,7 +249,8 @@ export class EntryApplier implements EntryResults {
     const term = this.entry?.term ?? replica.raft.termAt(index);
     const position = replica.machine.runningPosition ?? -1;
     if (batch !== null) this.deps.proposals.fail(position);
-    // A read in the log runs only on the replica where its client is waiting, so replaying the entry won't fail again.
+    // A read in the log runs only on the replica where its client is waiting. Replaying the entry skips the read and
+    // won't throw again, so the replica doesn't have to halt.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
     return new MachineFailure(cause, isRead ? null : { index, term, position });
   }
@@ -271,7 +284,7 @@ export class EntryApplier implements EntryResults {
   }
 }
 
-/** The size limit for `otherHomes`, which usually contains only the leader that created this replica. */
+/** The maximum size of `Membership.otherHomes`. That map usually contains only the leader that created this replica. */
 const OTHER_HOMES_MAX = 16;
 
 /**
@@ -285,7 +298,10 @@ export class Membership {
   private savedIndex: LogIndex = 0;
   /** The previous configuration. Messages to and from its members may still be in flight. */
   private previous: Configuration | null = null;
-  /** The nodes of replicas that are in neither configuration, learned from their messages. */
+  /**
+   * Maps replicas that are in neither the active nor the previous configuration to the nodes that their messages came
+   * from.
+   */
   private readonly otherHomes = new Map<ReplicaId, NodeId>();
 
   constructor(
@@ -310,8 +326,8 @@ export class Membership {
   }
 
   /**
-   * Whether a committed configuration's record is durable, so that the entry can be applied. If it isn't, this starts
-   * writing the record and wakes the replica when the write completes.
+   * Whether a committed configuration's record is durable, so that the entry can be applied. If the record isn't
+   * durable, this method starts writing the record and wakes the replica when the write completes.
    */
   isDurable(entry: Entry): boolean {
     if (entry.index === this.savedIndex) return true;

@@ -5,7 +5,7 @@ import { ReadIndexSource } from './commands.js';
 
 /**
  * The metric label for each source. A stale read that had to query the leader is as fresh as a `follower` read, so it
- * is counted as one.
+ * gets that label.
  */
 const KINDS: Readonly<Record<ReadIndexSource, string>> = {
   [ReadIndexSource.quorum]: 'quorum',

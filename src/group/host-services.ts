@@ -18,15 +18,18 @@ export interface HostServices {
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot: LargeRequestSlot;
   readonly observer: ReplicaObserver | null;
-  /** Null if tracing is disabled. */
+  /** Records tracing spans for sampled commands. Null if tracing is disabled. */
   readonly stages: CommandStages | null;
   readonly fatal: Fatal;
   /**
-   * True if the process is about to exit. A state machine that can't read its cold tier calls `fatal` and then throws,
-   * and that exception must not be treated as a bug.
+   * True if the process is about to exit. A state machine that can't read its cold tier calls `fatal` and then throws.
+   * This flag shows that such an exception isn't a bug in the state machine.
    */
   readonly isExiting?: boolean;
-  /** Returns this node's wall clock, or the median of its peers' clocks if the local clock is ahead of the median. */
+  /**
+   * Returns this node's wall clock time. If the local clock is far ahead of the median of all nodes' clocks, returns
+   * that median instead.
+   */
   trustedWallMs(): WallMs;
   /** Converts this node's wall clock to the time that most nodes agree on (see `ClockOffsets` in host/). */
   readonly clockOffsets: { clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs };
@@ -36,7 +39,7 @@ export interface HostServices {
   whenDurable(run: () => void): void;
   /** Returns the node that hosts a replica, or 0 if it is unknown. */
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
-  /** Whether a node has stopped responding. When it returns, the groups that quiesced without it are woken. */
+  /** Whether a node has stopped responding. When the node comes back, the groups that quiesced without it are woken. */
   isNodeDown(node: NodeId): boolean;
   /** The node that acknowledges read rounds fastest, or 0 if rounds should go to all voters. */
   readonly nearestNode: NodeId;
@@ -58,9 +61,9 @@ export interface HostServices {
 const LARGE_BYTES = 8 * 1024 * 1024;
 
 /**
- * Limits the memory used by a node's paused requests. Each shard can have one paused request, which may allocate up to
- * its budget. Among the requests that have already allocated a lot, only one may continue, and the rest wait for it to
- * finish.
+ * Limits the memory used by a node's paused requests. Each shard can have one paused request, and each request has its
+ * own allocation limit. Among the requests that have already allocated `LARGE_BYTES` or more, only one may continue,
+ * and the rest wait for it to finish.
  */
 export class LargeRequestSlot {
   private holder: Machine | null = null;

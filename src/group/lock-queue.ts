@@ -3,12 +3,15 @@
  * (docs/decisions/0116-transactions-across-shards.md). Only a leader uses this queue, and only while its shard has
  * locks or is about to have some.
  *
- * A *lane* represents a connection. A transaction's *driver* is the node that coordinates it. Invariants:
+ * A *lane* is the sequence of commands from one connection. A transaction's *driver* is the node that coordinates it,
+ * and a `prepare` is the driver's request to lock the transaction's keys in one shard.
+ *
+ * Invariants:
  * - A lane's commands leave the queue in order. If a command's conflicts are only known when it runs, as with a script,
- *   it is answered before the next command leaves.
+ *   the command is answered before the lane's next command leaves.
  * - A `prepare` counts as a lock as soon as it leaves the queue. Earlier reads are answered before it is applied.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
- *   transaction.
+ *   transaction (see `STUCK_AFTER_MS`).
  * - A `prepare` that waited for a stuck transaction from the same driver is returned to the driver to be resent.
  *   Otherwise a dead driver's queued transactions would take the lock one after another.
  */
@@ -40,8 +43,8 @@ export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
- * Once this many commands are queued behind a script, the lane waits until all locks are released, so that the commands
- * can leave together.
+ * Once this many commands are queued in a lane, a script that joins them makes new `prepare` requests wait. Once the
+ * existing locks are released, the lane's commands can leave together instead of one at a time.
  */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
@@ -61,7 +64,10 @@ export type PassCommand = (command: Uint8Array, sink: CommandSink, token: number
 /** A command that is waiting for a lock, or whose result the queue must inspect. */
 class QueuedCommand implements CommandSink {
   readonly reroutes?: true;
-  /** Set on a `prepare` that waited for a stuck transaction from the same driver, because that driver may be dead. */
+  /**
+   * Set on a `prepare` that waited for a stuck transaction from the same driver. That driver may be dead, so the
+   * `prepare` is returned to it instead of being run.
+   */
   isSuspect = false;
 
   constructor(
@@ -116,7 +122,10 @@ class QueuedCommand implements CommandSink {
 }
 
 export class LockQueue {
-  /** The number of lock conflicts since the last `takeConflicts`, and the most recent conflicting keys, truncated. */
+  /**
+   * The number of lock conflicts since the last `takeConflicts`. `recentKeys` has the keys of the most recent
+   * conflicts, with long names truncated.
+   */
   private conflictCount = 0;
   private readonly recentKeys: Uint8Array[] = [];
 
@@ -183,7 +192,8 @@ export class LockQueue {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
-    // A transaction's requests get no lane, so that they never wait behind commands with the same lane number.
+    // Requests of cross-shard transactions get no lane, so that they never wait behind other commands that happen to
+    // have the same lane number.
     const lane = isTransactionOp(op) ? NO_LANE : givenLane;
     const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);
@@ -253,8 +263,8 @@ export class LockQueue {
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
     else if (lane !== NO_LANE) this.backlogs.set(lane, 0);
-    // Send it through the log, which keeps it after earlier reads even though its sink is different. It also can't
-    // overtake writes that are waiting for memory.
+    // The queue becomes this command's sink, and reads stay in order only if they share a sink. The command therefore
+    // goes through the log, with flags that keep it after earlier reads and after writes that are waiting for memory.
     this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads));
   }
 

@@ -13,7 +13,7 @@ import type { HostServices } from './host-services.js';
 
 /** The clock's relative speed while it is ahead of the wall clock. */
 const SLOWED_RATE = 0.9;
-/** Smaller differences are caused by scheduling jitter and don't count as a wall clock jump. */
+/** A difference from the wall clock of up to this much is scheduling jitter, and doesn't count as a wall clock jump. */
 const STEP_MS = 50;
 /** The clock skew that nodes can have even when time synchronization is working. */
 const CLOCK_SKEW_MS_MAX = 500;
@@ -39,7 +39,10 @@ function aheadOf(wallMs: WallMs, logTimeMs: number): number {
   return aheadMs > CLOCK_SKEW_MS_MAX ? aheadMs : 0;
 }
 
-/** The monotonic time that a `LogClock` follows. */
+/**
+ * Returns the monotonic time that a `LogClock` follows. It includes any time that a test has skipped
+ * (`Clock.skippedMs`).
+ */
 export function logMonoMs(clock: Clock): MonoMs {
   return clock.monoMs() + (clock.skippedMs ?? 0);
 }
@@ -56,8 +59,8 @@ export class LogClock {
 
   /**
    * Returns the current log time in milliseconds. `trustedWallMs` is the wall clock, capped at the median of the peers'
-   * clocks. `appliedStampMs` is the timestamp of the last applied entry. It is needed because entries from earlier
-   * leaders may be applied after this replica became leader.
+   * clocks. `appliedStampMs` is the timestamp of the last applied entry. `appliedStampMs` is needed because entries
+   * from earlier leaders may be applied after this replica became leader.
    */
   now(monoMs: MonoMs, trustedWallMs: WallMs, appliedStampMs = 0): number {
     if (appliedStampMs > this.currentMs) this.currentMs = appliedStampMs;

@@ -8,7 +8,8 @@ import type { Message, Raft, StepVerdict } from '../raft/index.js';
 type Heartbeat = Extract<Message, { readonly type: 'heartbeat' }>;
 
 /**
- * How many heartbeats must show a commit index beyond the end of the log. A single one could come from a faulty peer.
+ * How many consecutive heartbeats must have a commit index beyond the end of the local log before the replica counts as
+ * having lost entries. A single such heartbeat could come from a faulty peer.
  */
 const HEARTBEATS_MIN = 10;
 
@@ -40,8 +41,8 @@ export class LostTailCheck {
  * acknowledged entries are durable. Without fsync, however, a power loss can remove the entry from a majority, and the
  * group then continues with a shorter log. A replica that still has the entry has diverged from the others.
  *
- * A leader that has the entry never probes an index before it. It starts at the end of its own log and backs up only to
- * where the two logs match.
+ * The check relies on how a leader probes a follower: the leader starts at the end of its own log, and backs up only to
+ * where the two logs match. A leader that has the entry therefore never probes an earlier index.
  */
 export class LostCommitCheck {
   /** The leaders of all terms up to this one are known to have the committed entries. */

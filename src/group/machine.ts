@@ -72,7 +72,7 @@ export interface Machine extends StateMachine {
   continueRead?(): ReadStatus;
   /** Cancels the paused read, if there is one. */
   cancelRead?(): void;
-  /** The bytes allocated by a paused request or read, or 0 if nothing is paused. */
+  /** The bytes allocated by a paused write or read, or 0 if nothing is paused. */
   readonly requestMemoryBytes?: number;
   /** Returns the log time in milliseconds at which the next item expires, or Infinity if no item has a TTL. */
   nextDueMs(): number;
@@ -86,7 +86,10 @@ export interface Machine extends StateMachine {
   hashesUpTo?(index: LogIndex): Uint8Array;
   /** Recomputes the hash of the current state, item by item. Absent if there is nothing to hash. */
   rehash?(): StateRehash;
-  /** Frees memory while the replica is idle, processing at most `itemsMax` items per call. Doesn't affect results. */
+  /**
+   * Compacts the table to free memory while the replica is idle, moving at most `itemsMax` items per call. Returns
+   * false if there was nothing to do. Doesn't affect the results of commands.
+   */
   maintain?(itemsMax: number): boolean;
   /** Called when the replica is removed. The state machine frees its memory incrementally and can't be used again. */
   close?(): void;
@@ -125,13 +128,16 @@ export interface Machine extends StateMachine {
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
-  /** The keys from different slots that have been used together, including expired records. */
+  /**
+   * Records of keys in different slots that one request has used together (base/linked-keys.ts), including expired
+   * records.
+   */
   readonly links: readonly LinkedKeys[];
   /** Removes and returns the links that reads have discovered, for an `addLinks` command. Null if there are none. */
   takeReadLinks(): readonly LinkedKeys[] | null;
-  /** Whether the leader has to propose `dropStrays`. */
+  /** Whether the leader has to propose `dropStrays`, which deletes keys in slots that the shard doesn't own. */
   readonly isDroppingStrays: boolean;
-  /** Whether any placement's slot is in this shard. */
+  /** Whether this shard owns a slot to which a key placement assigns keys. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` that comes from placed keys that are never evicted. */
   readonly queueBytes: number;
@@ -148,7 +154,10 @@ export interface MachineMemory extends ValueLengths {
   readonly budget: Budget;
   /** The key prefix rules and their current usage. */
   readonly rules: ShardRules;
-  /** Writes the next command that a rule needs, if possible. Returns false if the next call should wait for a tick. */
+  /**
+   * Writes the next command that a rule needs, or nothing if no item to evict was found. Returns false if the next call
+   * should wait for a tick.
+   */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /**
    * Chooses the items to evict. Null if eviction is disabled, in which case writes are rejected when memory is full.

@@ -52,7 +52,10 @@ const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.applied,
 ];
 
-/** Whether the index came from a leader on another node. If so, the entries up to it may arrive late or never. */
+/**
+ * Whether the read index came from a leader on another node. If so, the entries up to that index may arrive late or
+ * never.
+ */
 function isFromRemoteLeader(source: ReadIndexSource): boolean {
   return (
     source === ReadIndexSource.leader ||
@@ -61,7 +64,10 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
   );
 }
 
-/** V8 allocates buffers up to this size on its own heap, which is far cheaper than allocating larger ones. */
+/**
+ * A batch's smallest buffer size. V8 allocates buffers up to this size on its own heap, which is far cheaper than
+ * allocating larger buffers.
+ */
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
 
@@ -77,9 +83,15 @@ export class ReadBatch {
   term: Term = 0;
   /** For reads at a learned index, the time as of which the state is known to be up to date. */
   asOfMs: MonoMs = -Infinity;
-  /** Whether every read in the batch has a witness, which makes a read round unnecessary (`Raft.isConfirmedBy`). */
+  /**
+   * Whether every read in the batch was forwarded by a follower (the witness) that thereby confirmed this leader. Such
+   * a batch needs no read round (`Raft.isConfirmedBy`).
+   */
   isWitnessed = false;
-  /** Whether these reads are waiting for a time entry. Later reads on the same connections queue behind them. */
+  /**
+   * Whether these are "time reads", which are waiting for a time entry. Later reads on the same connections queue
+   * behind them.
+   */
   isTimeRead = false;
   /** For time reads, the log time that they are waiting for. */
   awaitedMs = 0;
@@ -87,7 +99,10 @@ export class ReadBatch {
   answered = 0;
   /** Whether the next read is long-running and has paused. The batch then stays at the head of the queue. */
   isPaused = false;
-  /** If nonzero, the reads run as of this timestamp, just before the entry that has it (`ReadExecutor.runBefore`). */
+  /**
+   * If nonzero, the timestamp of the next entry to be applied. The reads then run just before that entry, as of this
+   * time (`ReadExecutor.runBefore`).
+   */
   stampMs = 0;
 
   constructor(
@@ -147,12 +162,12 @@ export class ReadBatch {
 keepShape(new ReadBatch(0));
 
 export class ReadQueue {
-  /** Indexed by `ReadIndexSource`. */
+  /** The open batch for each `ReadIndexSource`, or null. */
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
   private lastBatchBytes = 0;
   private readonly requested = new Map<number, ReadBatch>();
-  /** Sorted by read index, then by id. */
+  /** The batches that have a read index, sorted by read index and then by id. */
   private confirmed: ReadBatch[] = [];
   /** The number of reads in open batches. */
   openReadCount = 0;
@@ -283,8 +298,8 @@ export class ReadQueue {
 
   /**
    * Removes and returns a batch of time reads that would deadlock with the entry at `index`, or null if there is none.
-   * That happens if the entry must wait for the batch (its id is at most `barrier`) while the batch is waiting for this
-   * entry or a later one. The caller serves the reads as of the entry's timestamp.
+   * In such a deadlock, the entry waits for the batch, because the batch's id is at most `barrier`. The batch in turn
+   * waits for this entry or a later one. The caller serves the reads as of the entry's timestamp.
    */
   takeTimeReadUpTo(barrier: number, index: LogIndex): ReadBatch | null {
     const at = this.confirmed.findIndex((batch) => batch.id <= barrier && batch.index >= index);
@@ -339,10 +354,10 @@ export const APPLY_WAIT_MS_MAX = 1000;
  * Obtains a read index for each batch of reads. The replica must apply the log up to that index before it serves the
  * batch (docs/decisions/0007-reads.md). `ReadIndexSource` lists the possible sources of an index.
  *
- * Bounded-staleness reads use an index that the replica learned earlier. Its age is measured only on this node's
- * monotonic clock, so no other node's clock has to be trusted. Once the newest index is older than half the bound, the
- * replica requests a new one from the leader in the background. A read that allows any staleness needs no index, so it
- * works without a leader.
+ * Bounded-staleness reads use an index that the replica learned earlier. That index's age is measured only on this
+ * node's monotonic clock, so no other node's clock has to be trusted. Once the newest index is older than half the
+ * read's staleness bound, the replica requests a new index from the leader in the background. A read that allows any
+ * staleness needs no index, so it works without a leader.
  *
  * The entries up to a remote leader's index may not arrive in time, because the link is slow or a snapshot replaces
  * them. Reads that are waiting for those entries are rejected after `APPLY_WAIT_MS_MAX`.
@@ -353,7 +368,7 @@ export const APPLY_WAIT_MS_MAX = 1000;
 export class ReadIndex {
   private readonly learned = new FollowerReadIndex();
   private needsRefresh = false;
-  /** The context of the background request for a new index, or 0 if none is in flight. */
+  /** The id (Raft read context) of the background request for a new index, or 0 if no such request is in flight. */
   private refreshId = 0;
   private refreshedAtMs: MonoMs = 0;
 
@@ -435,8 +450,8 @@ export class ReadIndex {
   }
 
   /**
-   * Returns the wall clock time for this batch's expiration checks. It is the current time or, for a learned index, the
-   * time at which the state was up to date.
+   * Returns the wall clock time for this batch's expiration checks. That is normally the current time. For a batch with
+   * a learned index, it is the time at which the state was last known to be up to date.
    */
   wallMsOf(batch: ReadBatch): WallMs {
     const { host } = this;
@@ -452,7 +467,8 @@ export class ReadIndex {
 
   /**
    * Whether a confirmed batch must go through a quorum again to avoid overtaking earlier reads. This happens only with
-   * leases, when an earlier batch loses its lease and gets a new index after later batches got theirs.
+   * leases, when the lease expires for an earlier batch, which then has to request a new index although later batches
+   * already have an index.
    */
   isOutOfOrder(batch: ReadBatch): boolean {
     if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;
@@ -541,13 +557,17 @@ const NEVER: IndexAt = { index: 0, asOfMs: -Infinity };
  * (docs/decisions/0007-reads.md). Such an index covers every write that was acknowledged before the request, so a state
  * that has applied it is up to date as of that time.
  *
- * The newest index may not be applied yet, and never will be if its entries don't arrive. The newest applied index is
- * therefore tracked as well. A third index between the two is the next one due to be applied. Without it, a steady
- * stream of newer indexes could keep the applied index from ever advancing.
+ * The newest index may not be applied yet, and never will be if its entries don't arrive. `newestApplied` therefore
+ * tracks the newest learned index that has been applied. `next` lies between `newestApplied` and `newest`, and stays
+ * fixed until it is applied. Without `next`, `newest` could always be replaced before it is applied, and
+ * `newestApplied` would never advance.
  */
 export class FollowerReadIndex {
   private newestApplied: IndexAt = NEVER;
-  /** The next index to become `newestApplied`. The two are the same object if no index is pending. */
+  /**
+   * The next index to become `newestApplied`. It is the same object as `newestApplied` if every learned index has been
+   * applied.
+   */
   private next: IndexAt = NEVER;
   private newest: IndexAt = NEVER;
 
@@ -576,7 +596,10 @@ export class FollowerReadIndex {
   }
 }
 
-/** The maximum number of slices of a long-running read per turn, even if the turn has time left. */
+/**
+ * A long-running read runs in slices, with a pause after each. A turn runs at most this many slices, even if it has
+ * time left.
+ */
 const SLICES_PER_TURN_MAX = 8;
 const SHORT_READS_PER_CLOCK = 16;
 /**
@@ -602,8 +625,8 @@ export interface TimeReadQueue {
  *
  * A read may depend on a time that the log hasn't reached, because an item has expired by the clock but no entry with a
  * later timestamp has been applied. Only the leader can advance the log time, by proposing a time entry. Such a "time
- * read" therefore waits on the leader until that entry is applied. Other replicas reject it, which redirects it to the
- * leader.
+ * read" therefore waits on the leader until that entry is applied. Other replicas reject a time read with `NOT_LEADER`,
+ * so that it is retried on the leader.
  *
  * A read that hits a lock is redirected too, because only the leader can queue it (lock-queue.ts).
  *
@@ -689,8 +712,8 @@ export class ReadExecutor {
         timeReads?.refuse('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
-      // One read can take milliseconds (a large value or a scan page), so check the clock after it. Short reads check
-      // less often, because reading the clock would add 10% to their cost.
+      // One read can take milliseconds (a large value or a scan page), so check the clock after each read. After short
+      // reads, check it less often, because reading the clock would add 10% to their cost.
       const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
       if (isTimed || batch.answered % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
       // After a long-running read, stop so that entries can be applied.
@@ -735,7 +758,8 @@ export class ReadExecutor {
   }
 
   /**
-   * Starts or continues a read. A read that allows any staleness can't wait for a leader, so it uses the local clock.
+   * Starts or continues a read. A read that allows any staleness can't wait for a leader, so it checks expiration
+   * against the local clock instead of the log time.
    */
   private read(batch: ReadBatch, start: number, end: number, nowMs: number, untilMonoMs: MonoMs): ReadStatus {
     const { machine } = this.replica;
@@ -770,8 +794,8 @@ export class ReadExecutor {
   }
 
   /**
-   * Resolves a deadlock between `entry` and a batch of time reads that it must not overtake. Their time entry comes
-   * later in the log, so `entry` would wait for them forever. This schedules the batch to run next, as of `entry`'s
+   * Resolves a deadlock between `entry` and a batch of time reads. `entry` must wait for those reads, but they are
+   * waiting for a time entry that comes later in the log. This method schedules the batch to run next, as of `entry`'s
    * timestamp. Returns false if there is no such batch.
    */
   runBefore(entry: Entry, barrier: number): boolean {

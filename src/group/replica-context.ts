@@ -1,6 +1,6 @@
 /**
  * The view of a replica that its components get. `Replica` creates the components and wires them together. If a
- * component depended on that class directly, it would depend on all the other components too.
+ * component depended on `Replica` directly, it would depend on all the other components too.
  */
 import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';

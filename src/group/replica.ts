@@ -68,7 +68,10 @@ const OUT_OF_MEMORY_MS = 60_000;
 export interface ReplicaHost extends HostServices {
   /** The replica has work for the next turn. */
   markDirty(replica: Replica): void;
-  /** Like `markDirty`, but for work that has to wait while a log write is in flight. */
+  /**
+   * Like `markDirty`, but for new writes. They can't be proposed while a log write is in flight, so no turn is
+   * scheduled during that time.
+   */
   onWriteSubmitted(replica: Replica): void;
   /**
    * The replica has processed a Ready and, if `mustPersist` is set, added its records to the open write batch. Once
@@ -85,7 +88,7 @@ export interface ReplicaHost extends HostServices {
   onConfiguration(replica: Replica): void;
   /** The replica is no longer a member as of this configuration version. */
   onRemoved(replica: Replica, version: number): void;
-  /** The replica can no longer be trusted and has stopped. If it was the leader, it no longer is. */
+  /** The replica can no longer be trusted and has stopped. If it was the leader, it has lost that role. */
   onMarkedSuspect(replica: Replica): void;
   /**
    * The state machine threw an exception, so the replica has stopped and must be reloaded. `halt` is null if the
@@ -121,7 +124,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly machine: Machine;
   suspect: string | null;
   halt: Halt | null;
-  /** Set if the state machine threw an exception, in which case closing it may throw too. */
+  /** Set if the state machine threw an exception. Closing the state machine may then throw too. */
   hasFailed = false;
   readonly membership: Membership;
   readonly quiescence: ReplicaQuiescence;
@@ -148,8 +151,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Set while the replica is scheduled for the host's next turn. */
   isDirty = false;
   /**
-   * Stores the data of small entries from the leader. It is per replica, because with a shared allocator an idle group
-   * would keep many slabs alive.
+   * Allocates memory for small entries from the leader. Each replica has its own allocator. With a shared one, the few
+   * entries of an idle group would keep many slabs from being freed.
    */
   readonly receivedEntries = new Slab();
   /** Set while a snapshot is replacing the state. No Ready is taken from the core during that time. */
@@ -243,8 +246,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Whether the replica is the leader and accepts commands. They may have to wait until its first entry is committed
-   * (writes/write-queue.ts).
+   * Whether the replica is the leader and accepts commands. The commands may have to wait until the leader's first
+   * entry is committed (writes/write-queue.ts).
    */
   get accepts(): boolean {
     // `wasLeader` confirms that the log clock, which timestamps commands, has been initialized for this term.
@@ -272,7 +275,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.admission.lackedAtMs;
   }
 
-  /** Until `untilMs`, a write that doesn't fit waits for the budget to grow. */
+  /**
+   * Announces that the shard's memory budget may grow before `untilMs`. Until then, a write that doesn't fit waits
+   * instead of being rejected immediately.
+   */
   expectBudgetUntil(untilMs: MonoMs): void {
     this.admission.expectsBudgetUntilMs = untilMs;
   }
@@ -324,8 +330,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Only
-   * `afterReads` and `alone` in `flags` (commands.ts) are used. Commands with the same `lane` stay in order if one of
-   * them has to wait for a lock. Pass 0 for no lane.
+   * `afterReads` and `alone` in `flags` (commands.ts) are used. `lane` identifies the connection, or is 0 for none.
+   * Commands with the same lane stay in order if one of them has to wait for a lock.
    */
   submitWrite(
     command: Uint8Array,
@@ -512,7 +518,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     }
   }
 
-  /** Whether this is a follower and nothing is waiting for its next entries to be applied. */
+  /**
+   * Whether applying can be delayed to form a larger batch (apply-batching.ts). That is true on a follower if no read,
+   * proposal or feed reader is waiting for the next entries.
+   */
   private get mayDelayApply(): boolean {
     return (
       this.raft.role === 'follower' &&
@@ -681,8 +690,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.snapshotsInstalled++;
       this.logger.info('snapshot installed', { group: this.group, index });
       host.observer?.onSnapshot(host.nodeId, this.group, this.id, index, term, this.machine.stateHash());
-      // Messages reveal the snapshot's configuration version, and no peer may rely on that until it is durable. All
-      // messages therefore wait for the write.
+      // Outgoing messages carry the snapshot's configuration version, and no peer may rely on that version until it is
+      // durable here. All messages therefore wait for the write.
       this.persist({ ...ready, messagesAfterPersist: [...ready.messages, ...ready.messagesAfterPersist] });
       host.whenDurable(() => {
         if (this.stopped) return;

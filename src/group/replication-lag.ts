@@ -2,14 +2,17 @@
  * Measures replication lag in seconds. The leader records its last log index on every tick. If a follower's match index
  * is m, its lag is the time since the first tick at which the last index was above m.
  *
- * Every recent tick is kept, but only every tenth older tick. A lag of up to a minute can therefore be measured to
- * within half a second.
+ * Samples are kept for every recent tick, and for every tenth tick before that. A lag of up to a minute can therefore
+ * be measured to within half a second.
  */
 import type { LogIndex, MonoMs } from '../base/index.js';
 
-/** The number of recent ticks to keep, and also the number of older ticks. Longer lags are capped at their span. */
+/**
+ * The number of samples in each of the two lists, `recent` and `older`. A lag that goes back further than the oldest
+ * sample is reported as that sample's age.
+ */
 const TICKS_KEPT = 128;
-/** The sampling interval for older ticks. */
+/** The `older` list gets one sample per this many ticks. */
 const OLDER_TICKS_STEP = 10;
 
 export class ReplicationLag {

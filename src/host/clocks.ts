@@ -25,9 +25,9 @@ interface PeerClock {
  * may use to timestamp entries.
  *
  * Each peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock is therefore
- * detected immediately, without waiting for the next frames. Otherwise a leader would timestamp entries with the wrong
- * time until then, and log time can never go back. The stored value also stays valid while a peer is silent, because
- * clocks drift apart by at most a few seconds per day.
+ * detected immediately, without waiting for the next frames. Otherwise a leader would put wrong timestamps on entries
+ * until those frames arrive. That couldn't be undone, because log time never goes backward. The stored value also stays
+ * valid while a peer is silent, because clocks drift apart by at most a few seconds per day.
  *
  * However, all clocks can jump together, for example when the time is set on a VM host or a time server. Readings from
  * before the jump are then outdated. If all peers that have reported since the jump agree with this node, only those
@@ -41,7 +41,8 @@ export class ClockOffsets {
   constructor(private readonly clock: Pick<Clock, 'skippedMs'> = {}) {}
 
   /**
-   * Records a peer's clock. `theirWallMs` excludes skipped time, which may have changed while the frame was in flight.
+   * Records a peer's clock. `theirWallMs` excludes any time that a test has skipped (`Clock.skippedMs`), because that
+   * amount may have changed while the frame was in flight.
    */
   note(node: NodeId, theirWallMs: WallMs, monoMs: MonoMs): void {
     this.peers.set(node, { wallMinusMonoMs: theirWallMs - monoMs, heardAtMs: monoMs, isEnded: false });
@@ -67,10 +68,12 @@ export class ClockOffsets {
   }
 
   /**
-   * Like `medianMs`, but for determining the time. If only two clocks are live, the node that went silent most recently
-   * provides the third. However wrong that clock is by now, the median of three lies between the other two. This median
-   * must not decide which nodes may be leaders. If the silent node were the median, both live nodes could be considered
-   * wrong, and neither could campaign.
+   * Like `medianMs`, but used to decide what time it is. If only two clocks are live, the node that went silent most
+   * recently provides the third. However wrong that clock is by now, the median of the three lies between the two live
+   * clocks.
+   *
+   * This median must not decide which nodes may be leaders. If the silent node were the median, both live nodes could
+   * be considered wrong, and neither could campaign.
    */
   timeMedianMs(ownWallMs: WallMs, monoMs: MonoMs): number | null {
     const all = this.offsets(ownWallMs, monoMs);
@@ -150,8 +153,9 @@ function isSilent({ heardAtMs, isEnded }: PeerClock, monoMs: MonoMs): boolean {
 }
 
 /**
- * With an even number of clocks, the middle two may be an hour apart, and their average would be a time that no clock
- * shows. This function picks whichever is closer to this node's clock, or this node's clock if it lies between them.
+ * Returns the median of the clock offsets, or null if there are fewer than three. With an even number of clocks, the
+ * middle two may be an hour apart, and their average would be a time that no clock shows. This function picks whichever
+ * of the two is closer to this node's clock, or this node's clock if it lies between them.
  */
 function medianOf(all: number[]): number | null {
   if (all.length < 3) return null;
@@ -164,7 +168,8 @@ function medianOf(all: number[]): number | null {
 export const PATIENCE_MS = 2000;
 const STEP_EVALUATED_AFTER_MS = 1000;
 /**
- * How many base election timeouts a node with a wrong clock waits before campaigning. Other nodes campaign within two.
+ * How many base election timeouts a node with a wrong clock waits before campaigning. Other nodes campaign within two
+ * timeouts, so they go first.
  */
 const CAMPAIGN_TIMEOUTS = 3;
 
@@ -178,18 +183,18 @@ export interface ClockWatchDeps {
 
 /**
  * Monitors this node's own wall clock, which is wrong if it differs from the cluster's median (`ClockOffsets`) by more
- * than `CLOCK_OFFSET_MAX_MS`. Clock steps (jumps) are detected by comparing it with the monotonic clock.
+ * than `CLOCK_OFFSET_MAX_MS`. Clock steps (jumps) are detected by comparing the wall clock with the monotonic clock.
  *
  *   wrong                     other nodes campaign first, and this node rejects leadership transfers
  *   wrong for `PATIENCE_MS`   this node transfers leadership to nodes whose clocks are correct
  *   a step                    is logged and counted, along with its effect on the shards that this node leads
  *
- * A wrong clock must never leave a group without a leader, and all of a group's replicas may have wrong clocks, or the
- * others may be down. A node with a wrong clock therefore still campaigns if no other node has done so for a while.
+ * A wrong clock must never leave a group without a leader, even if all of the group's live replicas have wrong clocks.
+ * A node with a wrong clock therefore still campaigns if no other node has done so for a while.
  *
- * The grace period is needed because peers' clocks are read from frames, and a frame that was delayed in a queue looks
- * like a slow clock. A step is evaluated after one second, when new frames have shown whether the peers' clocks stepped
- * too.
+ * The delay of `PATIENCE_MS` is needed because peers' clocks are read from frames, and a frame that was delayed in a
+ * queue looks like a slow clock. A step is evaluated after one second, when new frames have shown whether the peers'
+ * clocks stepped too.
  */
 export class ClockWatch {
   /** When the clock became wrong, or null while it is correct. */

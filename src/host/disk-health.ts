@@ -22,11 +22,11 @@ export interface DiskStallDeps {
  *
  * Once a write has been in flight for `limitTicks`:
  * - Each leader transfers leadership to a replica that has the whole log. If that fails and the other replicas form a
- *   quorum on their own, it steps down so that they elect a new leader.
+ *   quorum on their own, the leader steps down so that they elect a new leader.
  * - No replica on this node campaigns or accepts a leadership transfer, because it couldn't persist its own vote.
  *
- * Time is measured in ticks because there are none while the event loop is blocked. In that case the write may already
- * have completed, with its callback still queued.
+ * Time is measured in ticks, which stop while the event loop is blocked. A blocked event loop must not count as a
+ * stalled disk, because the write may already have completed, with its callback still queued.
  */
 export class DiskStall {
   /** Ticks since the current write began, or null if no write is in flight. */

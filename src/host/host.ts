@@ -78,7 +78,10 @@ export interface HostOptions {
   /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
   readonly onRoleChange: (replica: Replica, change: RoleChange) => void;
-  /** Called for a message to a replica that isn't on this node, because it has yet to be created or was removed. */
+  /**
+   * Called for a message to a replica that isn't on this node, because that replica hasn't been created yet or was
+   * removed.
+   */
   readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
   readonly onConfiguration: (replica: Replica) => void;
   readonly onRemoved: (replica: Replica, version: number) => void;
@@ -375,8 +378,8 @@ export class Host implements ReplicaHost {
   }
 
   /**
-   * Calls `run` at the end of the current or next turn. Frames that it sends share socket writes with the turn's Raft
-   * frames.
+   * Calls `run` at the end of the current or next turn. Frames that `run` sends share socket writes with the turn's
+   * Raft frames.
    */
   atTurnEnd(run: () => void): void {
     this.turns.atTurnEnd(run);
@@ -497,11 +500,11 @@ export class CheckpointQueue {
   }
 }
 
-/** How long to wait for an exited process to restart. After that, it may never come back. */
+/** How long a node whose process has exited counts as restarting. After that, the node may never come back. */
 const DOWNTIME_MS_MAX = 10_000;
 /** The time allowed for a restarted node to load its replicas and catch up. */
 const CATCH_UP_MS = 3_000;
-/** At most `RESTART_MS_MAX` of each period of this length counts as restart time. */
+/** In each period of this length, the cluster counts as having a restarting node for at most `RESTART_MS_MAX`. */
 const PERIOD_MS = 60_000;
 const RESTART_MS_MAX = 30_000;
 
@@ -510,13 +513,13 @@ const RESTART_MS_MAX = 30_000;
  * catch up, so they postpone work that can wait: snapshots for replica moves (group/snapshots/snapshot-sender.ts) and
  * non-urgent checkpoints (group/snapshots/replica-checkpoints.ts).
  *
- * Invariant: at most half of the time counts as restart time, however often nodes restart. That is enough for a rolling
+ * Invariant: work is postponed for at most half of the time, however often nodes restart. That is enough for a rolling
  * restart.
  */
 export class RestartWatch {
   /** The start of the current period. */
   private periodBeganAtMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** How much restart time is left in the period, as of `sinceMs`. */
+  /** For how much longer work may be postponed in the current period, as of `sinceMs`. */
   private leftMs = 0;
   /** The start and end of the current or most recent restart. */
   private sinceMs: MonoMs = 0;

@@ -5,7 +5,7 @@
  *
  * The transferee must be a voter that is replicating, was recently active, isn't suspect, and is on a node that accepts
  * leadership. If several voters qualify, these criteria apply in order:
- *   1. Its node isn't shedding leadership. A node that is being drained would soon transfer it again.
+ *   1. Its node isn't shedding leadership. A node that is being drained would soon transfer leadership again.
  *   2. It has had the fewest failed transfers in this term.
  *   3. It is the leader that placement prefers.
  *   4. It is missing the fewest entries.
@@ -25,7 +25,8 @@ const RETRY_MS_MAX = 60_000;
 /** How often to check whether a transfer has finished. */
 const POLL_MS = 5;
 /**
- * The core aborts a transfer after one election timeout. A transfer lasts this long only if its replica has stopped.
+ * `watch` gives up after this long. The Raft core aborts a transfer after one election timeout, so this limit is
+ * reached only if the replica has stopped.
  */
 const TRANSFER_MS_MAX = 8_000;
 
@@ -56,8 +57,8 @@ export interface LeaderTransferRequest {
   /** The replica that placement prefers as the leader. */
   readonly preferred?: ReplicaId;
   /**
-   * How far behind the transferee may be. With `none`, it must have persisted the whole log. With `close`, it must be
-   * able to catch up in less time than a transfer takes. By default there is no limit.
+   * How far behind the transferee may be. With `none`, the transferee must have persisted the whole log. With `close`,
+   * it must be able to catch up in less time than a transfer takes. By default there is no limit.
    */
   readonly lag?: 'none' | 'close';
   /** The transferee's node must have been up for this long. */
@@ -136,7 +137,8 @@ export class LeaderTransfers {
   }
 
   /**
-   * Monitors a transfer in progress. If writes are blocked for `pauseMsMax`, aborts it so that the old leader resumes.
+   * Monitors a transfer in progress. If writes are blocked for `pauseMsMax`, aborts the transfer so that the old leader
+   * resumes.
    */
   watch(replica: Replica, pauseMsMax: number, done: (outcome: TransferOutcome) => void): void {
     const { host } = this;

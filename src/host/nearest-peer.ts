@@ -9,8 +9,8 @@ import type { GroupId, NodeId } from '../base/index.js';
 import type { Message } from '../raft/index.js';
 
 /**
- * Below this many `read_round` messages per tick, there is little to save, and using all voters gives lower tail
- * latency.
+ * With fewer `read_round` messages per tick than this, rounds go to all voters. Using only the nearest node would save
+ * little, and using all voters gives lower tail latency.
  */
 export const BUSY_ROUND_MESSAGES = 32;
 const NO_GROUP = -1;

@@ -80,7 +80,8 @@ export class HostQuiescence {
       return;
     }
     for (const replica of replicas.values()) wake(replica);
-    // A quiesced leader wouldn't notice that it has lost its quorum. Wake it so that it steps down.
+    // No groups were listed, so the node may be down. A quiesced leader wouldn't notice that this has cost it its
+    // quorum. Wake such leaders so that they step down.
     this.wakeLeaders((replica) => !this.hasMajority(replica));
   }
 
@@ -132,8 +133,8 @@ const FIRST_CAMPAIGN_DELAY_TICKS = 2;
 const CAMPAIGN_INTERVAL_TICKS = 4;
 
 /**
- * Returns how long a follower waits to campaign after its leader's process has exited. The voters campaign one at a
- * time, in an order that varies by group, so that leadership is spread across the remaining nodes.
+ * Returns how many ticks a follower waits to campaign after its leader's process has exited. The voters campaign one at
+ * a time, in an order that varies by group, so that leadership is spread across the remaining nodes.
  */
 function timeoutTicks({ id, group, raft, configuration }: Replica): number {
   const others = configuration.voters.filter((voter) => voter !== raft.leader);
@@ -156,16 +157,17 @@ export type NodeEvent =
   | { readonly kind: 'stalled' };
 
 /**
- * A process that has exited loses its connections, but one that is merely blocked doesn't. While its link is up, a node
- * may therefore be silent for this many times longer. No client is waiting for a quiesced group, and waking all groups
- * because a node is busy would only make it busier.
+ * While the link to a node is up, the node may be silent for this many times the usual timeout before it is marked
+ * down. A process that has exited loses its connections, so a silent node with a working link is probably just busy. No
+ * client is waiting for a quiesced group, and waking all groups would only make that node busier.
  */
 const LINK_UP_TIMEOUT_FACTOR = 4;
 
 /**
- * Frames that a process sent before exiting arrive within this time. If a node keeps sending a lower boot number for
- * longer, it has lost the higher one. That happens if its disk didn't keep the number and the clock-based fallback was
- * ahead.
+ * Frames with a lower boot number normally come from a node's earlier process, and arrive within this time. If such
+ * frames keep arriving for longer, the node's boot number has really decreased, and the frames are accepted. That is
+ * possible because a node whose disk has lost data takes its boot number from the wall clock, which may have been ahead
+ * the previous time.
  */
 const LATE_FRAMES_MS_MAX = 5_000;
 
@@ -199,8 +201,8 @@ export class NodeLiveness {
     /** A node whose link is down is marked down after this long without a frame. */
     private readonly silenceMs: number,
     /**
-     * If the gap between two `checkTimeouts` calls is longer than this, the check is skipped once so that the sockets can be
-     * read first.
+     * A gap longer than this between two `checkTimeouts` calls means that this node was blocked. The check is then
+     * skipped once, so that waiting frames can be read first.
      */
     private readonly lateMs: number,
   ) {}
@@ -315,12 +317,12 @@ const WAKE_MS = 60_000;
 
 /**
  * Ticks the replicas whose groups are awake. A replica leaves the list when its group quiesces, and rejoins it in the
- * turn in which it wakes up. Quiesced groups therefore cost almost nothing, however many there are. Each is only
- * checked once per second, and woken if it is the leader and has expired items.
+ * turn in which it wakes up. Quiesced groups therefore cost almost nothing, however many there are. Each quiesced
+ * replica is only checked once per second, and is woken if it is the leader and has expired items.
  *
  * Checking a replica is cheap, but waking it costs messages and disk writes. If many shards always had expired items,
- * none would stay quiesced. Each tick therefore wakes only one replica, or as many as it takes to reach all of them
- * within a minute.
+ * none would stay quiesced. Each tick therefore wakes only as many replicas as it takes to reach all of them within a
+ * minute, which is usually one.
  */
 export class TickScheduler {
   private readonly ticking: Replica[] = [];
@@ -375,13 +377,16 @@ export class TickScheduler {
 }
 
 const ANNOUNCE_MS = 2000;
-/** If more leaderships than this end within `ANNOUNCE_MS`, a node that missed some wakes every group that this node led. */
+/**
+ * The maximum number of groups that a frame header lists. If a node has missed events that are no longer listed, it
+ * wakes every group that this node led.
+ */
 const GROUPS_MAX = 64;
 
 /**
  * Tracks the groups in which this node has lost leadership. Frame headers announce them to the other nodes, which then
- * wake those groups. The events are numbered so that a node can tell when it has missed some. Each group is listed for
- * `ANNOUNCE_MS`.
+ * wake those groups. The events are numbered so that a node can tell when it has missed an event. Each group is listed
+ * for `ANNOUNCE_MS`.
  */
 export class EndedLeaderships {
   /** The groups that this node leads. */

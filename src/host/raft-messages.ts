@@ -23,7 +23,10 @@ import type { HostMetrics } from './host-metrics.js';
 import type { NearestPeer } from './nearest-peer.js';
 import type { HostQuiescence } from './quiescence.js';
 
-/** Messages beyond this limit are dropped. That is safe, because Raft tolerates message loss. */
+/**
+ * The maximum number of queued incoming messages. Further messages are dropped, which is safe because Raft tolerates
+ * message loss.
+ */
 const MESSAGES_MAX = 65_536;
 /** Once the next log write reaches this size, no more large appends are added to it. */
 const LOG_WRITE_BYTES_MAX = 2 * 1024 * 1024;
@@ -74,8 +77,8 @@ export class MessageInbox implements RaftFrameVisitor {
   constructor(private readonly deps: MessageInboxDeps) {}
 
   /**
-   * Appends don't need a turn while a log write is in flight. They must wait for it anyway, and its completion starts a
-   * turn.
+   * Whether the queued messages need a turn now. Appends don't while a log write is in flight, because they must wait
+   * for that write anyway, and its completion starts a turn.
    */
   get needsTurn(): boolean {
     return (
@@ -158,8 +161,9 @@ export class MessageInbox implements RaftFrameVisitor {
     const { store, droppedMessages, onUnknownReplica } = this.deps;
     const wasRemoved = message.to <= store.tombstoneOf(group);
     droppedMessages.note(from, wasRemoved ? 'removed_replica' : 'unknown_replica', group, message);
-    // A new replica must know which requests to skip before it replays the log, so wait until the sender's newer shard
-    // map has been fetched.
+    // The message may cause a new replica to be created. Before that replica replays the log, it needs the shard map's
+    // list of requests to skip (`quorate shard skip`). If the sender has a newer map, wait until this node has fetched
+    // it.
     if (group !== META_GROUP && header.mapVersion > this.deps.mapVersion()) return;
     onUnknownReplica(group, message, from);
   }
@@ -182,8 +186,8 @@ export class MessageInbox implements RaftFrameVisitor {
 }
 
 /**
- * A frame that exceeds this size is sent before the turn ends. Even with one more append, it still travels as a single
- * piece on the link, so its heartbeats never wait behind large frames.
+ * A frame that exceeds this size is sent before the turn ends. Even if the last append takes a frame over this limit,
+ * the frame is small enough for the link to send in one piece. Its heartbeats therefore never wait behind large frames.
  */
 const FRAME_BYTES_MAX = 120 * 1024;
 
@@ -193,7 +197,10 @@ interface PeerFrame {
   isOpen: boolean;
   /** The total number of large frames ever queued for the peer. */
   largeCount: number;
-  /** For each group that may still have a large frame queued, the value of `largeCount` after its last one. */
+  /**
+   * For each group that may still have a large frame queued, the value of `largeCount` just after the group's last
+   * large frame was queued.
+   */
   readonly lastLarge: Map<GroupId, number>;
 }
 
@@ -207,8 +214,8 @@ export interface OutboxDeps {
  * Coalesces a turn's Raft messages, so that all groups' messages to one node are sent in one frame.
  *
  * An append with large entries gets its own frame, which other frames can overtake (`PeerNetwork.sendLarge`). Later
- * appends for the same group queue behind it. If they arrived first, the follower would reject them and everything
- * would be resent.
+ * appends for the same group queue behind it. If they overtook the large append, the follower would reject them and
+ * everything would be resent.
  */
 export class Outbox {
   private readonly frames = new Map<NodeId, PeerFrame>();

@@ -25,7 +25,7 @@ export interface ReceiveStatus {
 }
 
 export class SnapshotTransfers {
-  /** At most one per group. A second snapshot replaces the first. */
+  /** The receiver for each group. A second snapshot for the same group replaces the first. */
   private readonly receivers = new Map<GroupId, SnapshotReceiver>();
   private readonly w = new ByteWriter(128);
   /** A conflicting offer is logged only once, because the sender keeps repeating it. */
@@ -109,8 +109,9 @@ export class SnapshotTransfers {
         offer.transfer,
         `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
       );
-      // If the leader's log starts after the follower's ends, the leader can't probe the follower and would repeat the
-      // offer forever. The core's response to this message gives the leader the follower's position.
+      // The leader can't probe this follower if the leader's log starts after the follower's last known entry, so it
+      // would repeat the offer forever. Pass the offer to the core as a snapshot message. The core's response tells the
+      // leader where the follower's log is.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));
       return;
     }
@@ -137,8 +138,8 @@ export class SnapshotTransfers {
   }
 
   /**
-   * Whether the offer is consistent with the local log. The core fails an assertion on a snapshot that conflicts with
-   * committed entries, and an offer without a verified file shouldn't be able to cause that.
+   * Whether the offer is consistent with the local log. A snapshot that conflicts with committed entries fails an
+   * assertion in the core. A mere offer, whose file hasn't been verified, must not be able to crash the node that way.
    */
   private agreesWithLog({ group, from, snapshot }: SnapshotOffer, replica: Replica): boolean {
     const { index, term } = snapshot;

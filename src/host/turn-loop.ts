@@ -100,7 +100,10 @@ export class TurnLoop {
     this.scheduleIfIdle();
   }
 
-  /** Commands are proposed only between log writes. If a write is in flight, its completion starts the next turn. */
+  /**
+   * Called when a replica has new commands. They are proposed only between log writes. If a log write is in flight, no
+   * turn is scheduled here, because the write's completion starts one.
+   */
   onWriteSubmitted(replica: Replica): void {
     this.addDirty(replica);
     if (!this.deps.store.writing) this.scheduleIfIdle();
@@ -287,7 +290,8 @@ export class TurnLoop {
     const untilMs = clock.monoMs() + APPLY_MS_MAX;
     let hasAppliedLarge = false;
     for (const replica of visited) {
-      // Each replica applies at least one entry even if time has run out, but only one of them may apply a large entry.
+      // Each replica applies at least one entry even if time has run out. However, a large entry must then wait for the
+      // next turn if another replica has already applied a large entry in this turn.
       const isLarge = replica.isNextEntryLarge;
       const mustWait = isLarge && hasAppliedLarge && clock.monoMs() >= untilMs;
       hasAppliedLarge ||= isLarge;

@@ -19,10 +19,12 @@ import type {
 
 export interface Raft {
   readonly id: ReplicaId;
-  /** Cheap getters for the host's hot path. */
+  /**
+   * The replica's role. This and the following properties are cheap to read, so the host can use them on its hot path.
+   */
   readonly role: Role;
   readonly term: Term;
-  /** 0 when unknown. */
+  /** The current leader, or 0 if it is unknown. */
   readonly leader: ReplicaId;
   readonly commit: LogIndex;
   readonly lastIndex: LogIndex;
@@ -45,8 +47,8 @@ export interface Raft {
   readonly configuration: Configuration;
 
   /**
-   * Advances the logical clock by one tick. If `decide` is false, time passes but no election starts. The host passes
-   * false when it hasn't polled its sockets since the tick became due.
+   * Advances the logical clock by one tick. If `decide` is false, time passes but the election timeout doesn't fire.
+   * The host passes false to keep a replica from campaigning, because the node's disk is stalled or its clock is wrong.
    */
   tick(decide: boolean): void;
   /** Processes a message from a peer and returns `taken`. Any other result means that the message was dropped. */
@@ -71,13 +73,14 @@ export interface Raft {
    */
   readIndex(context: number, viaLeader?: boolean): ReadResult;
   /**
-   * Sends future read rounds only to this node, as long as its voter and this replica form a quorum. Pass 0 to send
-   * them to all voters.
+   * Sends future read rounds only to this node, as long as the voter on that node forms a quorum with this replica.
+   * Pass 0 to send rounds to all voters.
    */
   setNearestNode(node: NodeId): void;
   /**
-   * Whether a read may use the current commit index without a read round. It may if `witness` reported this leader's
-   * term as its `witnessTerm` after the read arrived, and the two replicas form a quorum.
+   * Whether a read that the follower `witness` forwarded may use the current commit index without a read round. `term`
+   * is the follower's `witnessTerm`, taken after the read arrived at the follower's node. The result is true if that is
+   * this leader's term and the two replicas form a quorum.
    */
   isConfirmedBy(witness: ReplicaId, term: Term): boolean;
   /** Sets the host's monotonic time, which only leases use. Call this before any other input. */
@@ -93,7 +96,10 @@ export interface Raft {
   cancelTransfer(): void;
   /** Steps down without choosing a transferee, so that the group elects a new leader. Does nothing on a non-leader. */
   stepDown(): void;
-  /** Starts an election immediately. Used by tests, on an operator's request, and when a sole voter starts. */
+  /**
+   * Starts an election without waiting for the election timeout. Used to elect the first leaders of new groups, and by
+   * tests.
+   */
   campaign(): void;
 
   /**

@@ -80,7 +80,10 @@ export type NumberOf = (id: ReplicaId) => number;
 /** Returns a voter's vote, or undefined if it hasn't responded yet. */
 export type VoteOf = (id: ReplicaId) => boolean | undefined;
 
-/** Shared to avoid an allocation for every acknowledgment. This is safe because the core is synchronous. */
+/**
+ * A sort buffer that all groups share, to avoid an allocation for every acknowledgment. This is safe because the core
+ * is synchronous.
+ */
 const scratch: number[] = [];
 
 /** Returns the highest number that a majority of `ids` has reached. `ids` must not be empty. */

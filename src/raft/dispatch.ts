@@ -74,7 +74,8 @@ const TABLE: Readonly<Record<Role, Handlers>> = {
   precandidate: CAMPAIGNING,
   candidate: CAMPAIGNING,
   leader: {
-    // These handlers never run here. Validation drops messages from a second leader in the same term.
+    // A leader never runs the `FROM_LEADER` handlers, because validation drops messages from a second leader in the
+    // same term.
     ...FROM_LEADER,
     vote: handleVote,
     vote_response: ignore,
@@ -113,7 +114,10 @@ export function stepMessage(state: RaftState, message: Message): StepVerdict {
   return 'taken';
 }
 
-/** The message is only a hint. The host verifies that the replica was really removed. */
+/**
+ * Passes a `removed` message on to the host. The message is only a hint, and the host verifies that the replica was
+ * really removed.
+ */
 function handleRemoved(state: RaftState, message: MessageOf<'removed'>): void {
   const { configurationVersion } = message;
   if (configurationVersion <= state.configuration.version) return;
@@ -136,9 +140,9 @@ function admitHigherTerm(state: RaftState, message: Message): boolean {
 }
 
 /**
- * Sends the current term to a stale leader or candidate. With PreVote, this is the only way for it to learn the term.
- * Without this response, a replica whose term is ahead of its group's (for example, after a failed leadership transfer)
- * would ignore the leader forever, and the leader would ignore that replica.
+ * Sends the current term to a stale leader or candidate. With PreVote, this is the only way for the stale replica to
+ * learn the term. Without this response, a replica whose term is ahead of its group's (for example, after a failed
+ * leadership transfer) would ignore the leader forever, and the leader would ignore that replica.
  */
 function rejectStaleTerm(state: RaftState, message: Message): void {
   if (state.options.suspect) return;
@@ -225,7 +229,7 @@ function senderProblem(state: RaftState, message: Message): 'unknown_sender' | '
   if (message.type === 'snapshot' && message.from === state.leader && message.term === state.term)
     return null;
   // The sender has a newer configuration. A new replica has no configuration yet, so it accepts every sender that has
-  // one. It must, because the group may already have made it a voter.
+  // one. That is necessary because the group may already have made the new replica a voter.
   if (message.configurationVersion > configuration.version) return null;
   // Only a former member can have been removed. An id above `highestId` may belong to a new member.
   const wasMember = message.from <= configuration.highestId;

@@ -136,8 +136,8 @@ export function canCampaign(state: RaftState): boolean {
  */
 export function startElection(state: RaftState, transfer: boolean): void {
   if (state.role === 'leader' || !canCampaign(state)) return;
-  // The leader's lease may depend on this replica's promise. A leader that transfers leadership has already given up
-  // its lease.
+  // Don't campaign while this replica's promise not to elect another leader holds, because the leader's lease may
+  // depend on it. A transfer is exempt, because the transferring leader has already given up its lease.
   if (!transfer && state.lease?.isPromised === true) return;
   // A sole voter needs no other votes, so it skips the pre-vote.
   if (state.options.preVote && !transfer && !state.isSoleVoter) startPrevote(state);
@@ -258,14 +258,17 @@ export function handleTimeoutNow(state: RaftState): void {
   maybeStartOrderedCampaign(state);
 }
 
-/** Also called after entries are applied, because TimeoutNow may arrive before the replica is eligible to campaign. */
+/**
+ * Starts the campaign that TimeoutNow requested, if there is one. This is also called after entries are applied,
+ * because TimeoutNow may arrive before the replica is eligible to campaign.
+ */
 export function maybeStartOrderedCampaign(state: RaftState): void {
   if (state.campaignOrdered) startElection(state, true);
 }
 
 // Leadership transfer (Raft thesis, section 3.10). The leader keeps accepting proposals until the transferee has nearly
-// caught up. It then rejects them, so that the transferee can finish catching up and no entries are appended after
-// TimeoutNow is sent. A transferee that never gets close therefore doesn't block writes.
+// caught up. The leader then rejects proposals, so that the transferee can finish catching up and no entries are
+// appended after TimeoutNow is sent. A transferee that stays far behind therefore doesn't block writes.
 
 /** A transferee that is at most this many entries behind catches up in one or two messages. */
 const NEAR_ENTRIES = 16;

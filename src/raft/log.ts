@@ -11,7 +11,10 @@
 import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
 import type { Entry, RaftInitial, TermRun } from './types.js';
 
-/** Bytes for an entry's index, term, kind and length. Must be positive, so that empty entries also fill a window. */
+/**
+ * The bytes counted for an entry's index, term, kind and length. Must be positive, so that entries without data also
+ * count toward flow control limits.
+ */
 export const ENTRY_OVERHEAD_BYTES = 24;
 
 /** Returns an entry's size as counted by every byte limit in the core (appends, windows, the tail and apply pages). */
@@ -47,9 +50,12 @@ export class RaftLog {
   readonly tail: Tail;
   readonly ledger = new PersistLedger();
   private readonly runs: TermRuns;
-  /** Advanced by a quorum of acknowledgments, a message from the leader, or a snapshot. Never decreases. */
+  /**
+   * The commit index. It is advanced by a quorum of acknowledgments, a message from the leader, or a snapshot, and
+   * never decreases.
+   */
   commit: LogIndex;
-  /** Set by the host. Never decreases. */
+  /** The last index that the host has reported as applied. Never decreases. */
   applied: LogIndex;
   /** The last index that was handed to the host to apply. */
   applying: LogIndex;
@@ -336,8 +342,8 @@ export class Tail {
  * one run.
  *
  * Invariants: the first run starts right after the base, and there are no gaps between runs. Terms increase strictly
- * from run to run and are never below the base term. There is one run per leader since the truncation point, so every
- * operation is fast. Most lookups are near the end of the log and hit the last run.
+ * from run to run and are never below the base term. There is only one run per leader since the truncation point, so
+ * the list is short and every operation is fast. Most lookups are near the end of the log and hit the last run.
  */
 export class TermRuns {
   private starts: LogIndex[] = [];
@@ -427,9 +433,9 @@ export class TermRuns {
   }
 
   /**
-   * Returns the highest index, at most `index`, whose term is at most `term`. The entries after the result can't be in
-   * a log that has `term` at `index`, so conflict resolution can skip a whole term at a time. The result is never below
-   * the base.
+   * Searches backward from `index`, and returns the first index whose term is at most `term`. The skipped entries have
+   * higher terms, so they can't match a log that has `term` at `index`. Conflict resolution can thus skip a whole term
+   * at a time. The result is never below the base.
    */
   greatestUpTo(index: LogIndex, term: Term): LogIndex {
     let at = Math.min(index, this.lastIndex);
@@ -450,7 +456,10 @@ interface PendingReady {
   vote: ReplicaId;
 }
 
-/** The maximum number of pending records, which is far more than a healthy disk needs. Each takes a few dozen bytes. */
+/**
+ * The maximum number of records in `PersistLedger`, which is far more than a healthy disk needs. Each record takes a
+ * few dozen bytes.
+ */
 const PENDING_READYS_MAX = 256;
 
 /**

@@ -262,7 +262,8 @@ class RaftReplica implements Raft {
 const NOTHING: readonly never[] = [];
 
 /**
- * Must be cheap, because the host calls it for every group and event. A new commit index alone doesn't need a Ready.
+ * Whether there is work for a Ready. This must be cheap, because the host calls it for every group and event. A new
+ * commit index alone doesn't need a Ready.
  */
 function hasReady(state: RaftState): boolean {
   return (

@@ -93,8 +93,8 @@ export function handleReadAnswer(state: RaftState, message: MessageOf<'read_answ
 }
 
 /**
- * A new leader has all committed entries, but doesn't know the commit index until it commits an entry from its own
- * term. Reads wait until then.
+ * Whether to start a read round now. A new leader has all committed entries, but doesn't know the commit index until it
+ * commits an entry from its own term. Reads wait until then.
  */
 export function isRoundDue(state: RaftState): boolean {
   return state.reads.wantsRound && state.leaderReady;

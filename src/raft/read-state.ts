@@ -28,8 +28,8 @@ export interface RemoteAnswer {
 const NO_REMOTES: RemoteRead[] = [];
 
 /**
- * New reads open a round only while fewer than this many are in flight. Otherwise they wait for the next round. This
- * allows one round per turn at a latency of 10 ms.
+ * New reads open a round only while fewer than this many rounds are in flight. Otherwise they wait for the next round.
+ * With a network latency of 10 ms, this is still enough for one round per turn.
  */
 const ROUNDS_FOR_READS_MAX = 16;
 /**
@@ -52,19 +52,22 @@ const ROUNDS_MAX = 64;
  * A read is either local or `remote`, meaning that a follower requested it (see `IndexRequests`).
  */
 export class ReadRounds {
-  /** The contexts of reads that aren't in a round yet. */
+  /** The contexts (the caller's ids) of reads that aren't in a round yet. */
   private pending: number[] = [];
   private pendingRemotes: RemoteRead[] = [];
-  /** Oldest first. */
+  /** The rounds in flight, oldest first. */
   private rounds: Round[] = [];
   private lastNumber = 0;
-  /** Filled by `confirmUpTo`. The caller sends the responses and clears the list. */
+  /** Confirmed reads from followers, added by `confirmUpTo`. The caller sends the responses and clears the list. */
   readonly answers: RemoteAnswer[] = [];
   /** Set when reads are still waiting at the next heartbeat, because their round's messages may have been lost. */
   private retryDue = false;
   /** The number of waiting reads, whether or not they are in a round. */
   waiting = 0;
-  /** If this node's voter forms a quorum with the leader, rounds may go only to it. 0 means all voters. */
+  /**
+   * The node that acknowledges rounds fastest. If its voter forms a quorum with the leader, rounds may be sent to that
+   * voter alone. 0 means that rounds go to all voters.
+   */
   nearestNode: NodeId = 0;
 
   get lastRound(): number {
@@ -159,7 +162,8 @@ export class ReadRounds {
   }
 
   /**
-   * Moves the oldest round's reads to the next round. This is safe because that round also began after they arrived.
+   * Moves the oldest round's reads to the next round. This is safe because the next round also began after those reads
+   * arrived.
    */
   private mergeOldest(): void {
     const oldest = this.rounds.shift();
@@ -176,7 +180,10 @@ interface IndexRequest {
   readonly atTick: number;
 }
 
-/** The number of possible starting ids, and the number of ids after each. Their product is a safe integer. */
+/**
+ * Request ids start at a random multiple of `IDS_PER_START`, and there are `START_IDS` such multiples. The product of
+ * the two is a safe integer.
+ */
 const START_IDS = 2 ** 30;
 const IDS_PER_START = 2 ** 22;
 
@@ -188,7 +195,7 @@ const IDS_PER_START = 2 ** 22;
  * timeout.
  */
 export class IndexRequests {
-  /** Keyed by request id, oldest first. */
+  /** The pending requests by id, oldest first. */
   private readonly open = new Map<number, IndexRequest>();
   private lastId = 0;
 
@@ -241,13 +248,14 @@ const ROUNDS_KEPT_MAX = 64;
  * Leader leases, which let a leader serve reads without contacting a quorum (docs/decisions/0007-reads.md).
  *
  * A voter that acknowledges a read round promises not to elect another leader for `promiseMs`, measured from when it
- * handled the round. Once a quorum has promised, the leader holds a lease for `holdMs`, measured from the earlier time
- * at which it opened the round. `holdMs` is shorter than `promiseMs` by the maximum drift between two monotonic clocks.
- * Every election needs a vote from that quorum, so no other replica can become leader before the lease expires.
+ * handled the round. Once a quorum has promised, the leader holds a lease for `holdMs`, measured from when it opened
+ * the round, which is before any voter handled it. `holdMs` is shorter than `promiseMs` by the maximum drift between
+ * two monotonic clocks. Every election needs a vote from that quorum, so no other replica can become leader before the
+ * lease expires.
  *
  * This class implements both the voter's and the leader's side, since a replica can be either. The host sets the time
- * (`noteTime`) before each input. A stale time can only shorten a lease. A promise is measured from the message's
- * arrival or later, so it is never too short.
+ * (`noteTime`) before each input. If that time is outdated when a round is opened, the lease only expires earlier. A
+ * promise is measured from the message's arrival or later, so it is never too short.
  *
  * A leader loses its lease when it steps down or the configuration changes. After sending `timeout_now`, it can't hold
  * a lease for the rest of the term, because the resulting election ignores promises and may start at any time.
@@ -257,7 +265,7 @@ export class Lease {
   untilMs: MonoMs = 0;
   private nowMs: MonoMs;
   private promisedUntilMs: MonoMs = 0;
-  /** Oldest first. */
+  /** The rounds that a quorum hasn't promised for yet, oldest first. */
   private opened: OpenedRound[] = [];
   /** The term in which this leader sent `timeout_now`. It can't hold a lease in that term. */
   private disabledTerm: Term = 0;

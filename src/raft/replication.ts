@@ -36,7 +36,10 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
 // proposals and its new commit index into as few messages as possible.
 
 const NO_ENTRIES: readonly Entry[] = [];
-/** The catch-up window is split into this many appends, so that the next is in flight while the follower writes one. */
+/**
+ * The catch-up window (`catchUpBytesMax`) is split into this many appends, so that the next append is in flight while
+ * the follower writes the previous one.
+ */
 const FETCHES_IN_FLIGHT = 4;
 
 /** Sends every follower the appends that are due. */
@@ -96,7 +99,7 @@ function sendProbe(state: RaftState, follower: Progress): void {
     return;
   }
   // A probe only has to find where the logs match, so it carries entries only if they are already in the tail. It never
-  // carries large entries, because it is resent after every heartbeat, long before they could arrive.
+  // carries large entries, because a probe is resent after every heartbeat, long before large entries could arrive.
   const entries = log.tail.has(follower.next) ? nextEntries(state, follower) : NO_ENTRIES;
   sendAppend(state, follower, areLarge(entries) ? NO_ENTRIES : entries);
   follower.paused = true;
@@ -104,7 +107,8 @@ function sendProbe(state: RaftState, follower: Progress): void {
 
 function sendWindow(state: RaftState, follower: Progress): void {
   const { log } = state;
-  // Check this even if the window is full, because both the next entries and the index to probe are compacted.
+  // Check this even if the window is full. If the follower's next entries are compacted, it can be neither sent entries
+  // nor probed, so waiting wouldn't help.
   if (needsSnapshot(state, follower)) {
     requestSnapshot(state, follower);
     return;
@@ -198,8 +202,8 @@ function maybeRepeatFetch(state: RaftState, follower: Progress): void {
 }
 
 /**
- * Handles the result of a pending fetch for a follower. Since the fetch began, the follower's `next` can only have
- * changed by a return to probing.
+ * Handles the result of a pending fetch for a follower. A return to probing cancels the fetch, so the follower is still
+ * in the `replicate` state.
  */
 export function handleFollowerEntries(
   state: RaftState,
@@ -341,8 +345,8 @@ export function handleAppendResponse(state: RaftState, message: MessageOf<'appen
   const isProbed = follower.state === 'probe' && index >= follower.next - 1;
   const moved = follower.acknowledge(index);
   if (follower.state !== 'replicate') {
-    // Start replicating if this acknowledges the probe, or an earlier append or snapshot that the log can continue
-    // from.
+    // Switch to `replicate` if the response acknowledges the probe. Also switch if it acknowledges an earlier append or
+    // snapshot, and the leader's log has the entries that follow.
     const isServed = moved && follower.match >= state.log.truncatedIndex;
     if (isProbed || isServed) follower.becomeReplicate();
   }
@@ -435,7 +439,10 @@ export function handleSnapshotSent(state: RaftState, follower: Progress, index: 
   follower.installUntilTick = ok ? state.ticks + state.options.electionTicks : 0;
 }
 
-/** Installs a snapshot that is on disk and verified. It replaces the log and state unless they already include it. */
+/**
+ * Installs a snapshot that is on disk and verified. The snapshot replaces the log and the state, unless the replica
+ * already has the snapshot's last entry.
+ */
 export function handleSnapshot(state: RaftState, message: MessageOf<'snapshot'>): void {
   noteLeaderMessage(state, message.from);
   if (state.options.suspect) return;

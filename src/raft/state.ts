@@ -59,7 +59,7 @@ export class RaftState {
   readonly reads = new ReadRounds();
   /** Non-leaders only: pending requests to the leader for a read index. */
   readonly requests: IndexRequests;
-  /** Null if leases are disabled. */
+  /** The state of leader leases, or null if they are disabled. */
   readonly lease: Lease | null;
   /** Managed by quiescence.ts. Losing the leader also wakes the replica. */
   readonly quiescence: QuiescenceState = {
@@ -69,7 +69,7 @@ export class RaftState {
     lastTick: 0,
     lastIndex: 0,
   };
-  /** Null in production. */
+  /** Emits trace events for tests. Null in production. */
   readonly tracing: Tracing | null;
 
   role: Role = 'follower';
@@ -81,14 +81,14 @@ export class RaftState {
   configuration: Configuration;
   /** All other members, in a fixed order. */
   peers: readonly ReplicaId[] = [];
-  /** In `voters` or `outgoing`. */
+  /** Whether this replica is in the configuration's `voters` or `outgoing`. */
   isVoter = false;
   isSoleVoter = false;
 
   ticks = 0;
   /** Ticks since the leader's last message or the last granted vote. On a leader, ticks since the last CheckQuorum. */
   electionElapsed = 0;
-  /** Randomized again on every role change. */
+  /** The current election timeout in ticks. It is randomized again on every role change. */
   electionTimeout = 0;
   heartbeatElapsed = 0;
 
@@ -145,14 +145,16 @@ export class RaftState {
     );
     let applied = initial.appliedIndex;
     if (options.suspect) {
-      // A suspect replica may have lost committed or even applied entries. Its remaining entries may have been
-      // overwritten since, or may depend on lost state. It therefore stops applying entries.
+      // A suspect replica may have lost committed or even applied entries. The entries that it still has may be
+      // outdated versions that were later overwritten, or may depend on lost state. The replica therefore stops
+      // applying entries.
       applied = Math.min(applied, initial.lastIndex);
       commit = applied;
     }
     this.log = new RaftLog(initial, commit, applied, options.tailBytesMax);
     if (options.suspect && this.log.lastTerm > this.term) {
-      // The hard state was lost too. This is safe because a suspect replica never votes again.
+      // The hard state was lost too, so take the term from the log. Forgetting the vote is safe, because a suspect
+      // replica never votes again.
       this.term = this.log.lastTerm;
       this.vote = 0;
     }
@@ -182,8 +184,9 @@ export class RaftState {
     this.isSoleVoter = isSoleVoter(configuration, this.id);
     // The lease was granted by the old configuration's voters.
     this.lease?.void();
-    // A new replica may replay configurations from before it joined, and those don't mean that it was removed. A real
-    // removal is reported again after a restart, in case the restart happened before the host confirmed it.
+    // A new replica may replay configurations from before it joined. Their `highestId` is below its id, and they don't
+    // mean that it was removed. A real removal is reported again after a restart, in case the restart happened before
+    // the host confirmed the removal.
     if (!this.isMember && this.id <= configuration.highestId)
       this.outbox.removedFromVersion = configuration.version;
   }

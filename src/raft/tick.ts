@@ -1,4 +1,7 @@
-/** Handles ticks of the logical clock. If `decide` is false, time advances but timeouts wait for the next tick. */
+/**
+ * Handles ticks of the logical clock. If `decide` is false, time advances, but the election timeout doesn't fire on
+ * this tick.
+ */
 import { becomeFollower, canCampaign, startElection, tickTransfer } from './election.js';
 import { quorumVote } from './configuration.js';
 import { maybeLeaveJoint } from './reconfiguration.js';
@@ -40,8 +43,8 @@ function tickOther(state: RaftState): void {
 }
 
 /**
- * Announces that this replica is suspect when it isn't receiving messages. The group may be quiesced, and nothing else
- * would wake it, because a suspect replica never campaigns.
+ * Announces to all peers that this replica is suspect. This is needed when no heartbeats arrive to respond to, because
+ * the group may be quiesced. Nothing else would wake the group, since a suspect replica never campaigns.
  */
 function requestReplacement(state: RaftState): void {
   state.restartElectionTimer();
@@ -72,7 +75,7 @@ function tickLeader(state: RaftState, decide: boolean): void {
   if (state.heartbeatElapsed < state.options.heartbeatTicks) return;
   state.heartbeatElapsed = 0;
   state.heartbeatDue = true;
-  // With leases, each heartbeat is accompanied by a read round that renews the lease. Skip it after an offer to
+  // With leases, each heartbeat is accompanied by a read round that renews the lease. Skip the round after an offer to
   // quiesce, because it would wake the followers that just agreed.
   state.reads.requestRetry(state.lease !== null && !state.quiescence.offering);
 }

@@ -60,8 +60,8 @@ export type TraceDetail =
     };
 
 /**
- * An event together with the replica's state. The state is captured after a state change, but before a received message
- * is handled or a configuration is applied.
+ * An event together with the replica's state. Most events have the state after the change that they report. `Receive`
+ * and `ApplyConfChange` have the state before the message is handled or the configuration is applied.
  */
 export type TraceEvent = TraceDetail & {
   readonly id: ReplicaId;

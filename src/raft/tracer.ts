@@ -2,10 +2,10 @@
  * Emits an event for each step of a replica, so that a run can be checked against a model of Raft
  * (docs/internals/testing.md). Production has no tracer. Every caller checks for null first, so no events are built.
  *
- * In the model, a replica sends itself two kinds of message that the core doesn't: a candidate's own vote, and a
+ * In the model, a replica sends itself two kinds of message that the core doesn't send: a candidate's own vote, and a
  * leader's acknowledgment of its own entries. They are reported as sent with the Ready that persists them, and as
- * received when that Ready is durable. PreVote and read rounds aren't in the model, so they aren't reported, and
- * neither are messages that the core drops without processing. All other messages are reported as sent when they go
+ * received when that Ready is durable. PreVote and read rounds aren't in the model, so they aren't reported. Messages
+ * that the core drops without processing aren't reported either. All other messages are reported as sent when they go
  * into a Ready. The caller must therefore take Readys after every input to keep the events in order.
  */
 import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';

@@ -43,7 +43,7 @@ export interface Configuration {
   /** The `outgoing` voters that become learners when the group leaves the joint configuration. */
   readonly learnersNext: readonly ReplicaId[];
   readonly autoLeave: boolean;
-  /** One per member, sorted by replica id. */
+  /** The node of each member, sorted by replica id. */
   readonly homes: readonly Home[];
 }
 
@@ -148,7 +148,10 @@ export type Message =
       readonly lastTerm: Term;
       /** Marks a pre-vote request, which only asks whether the vote would be granted and changes no state. */
       readonly pre: boolean;
-      /** The campaign is part of a leadership transfer, so voters must not ignore it for having a live leader. */
+      /**
+       * The campaign is part of a leadership transfer, so voters must consider the request even if they have a live
+       * leader.
+       */
       readonly transfer: boolean;
     })
   /**
@@ -188,7 +191,7 @@ export type Message =
   | (Envelope & { readonly type: 'snapshot'; readonly snapshot: SnapshotMeta })
   /** Notifies a replica that it isn't a member as of the envelope's configuration version. The term is 0. */
   | (Envelope & { readonly type: 'removed' })
-  /** A suspect replica's only response to its leader, which then has the replica replaced. */
+  /** A suspect replica's only response to its leader. The leader then arranges for the replica to be replaced. */
   | (Envelope & { readonly type: 'suspect' });
 
 export type MessageType = Message['type'];
@@ -252,7 +255,7 @@ export interface Ready {
 export interface RoleChange {
   readonly role: Role;
   readonly term: Term;
-  /** 0 when unknown. */
+  /** The current leader, or 0 if it is unknown. */
   readonly leader: ReplicaId;
 }
 
@@ -273,7 +276,7 @@ export type ProposeResult =
   | {
       readonly kind: 'dropped';
       readonly reason: 'not_leader' | 'transferring' | 'overloaded';
-      /** 0 when unknown. */
+      /** The current leader, or 0 if it is unknown. */
       readonly leader: ReplicaId;
     };
 
@@ -330,7 +333,7 @@ export interface RaftOptions {
   readonly tracer?: RaftTracer | null;
 }
 
-/** All times use the host's monotonic clock. */
+/** The settings for leader leases. All times use the host's monotonic clock. */
 export interface LeaseOptions {
   /** How long this replica refuses to vote for another candidate after acknowledging a leader's read round. */
   readonly promiseMs: number;
@@ -352,11 +355,14 @@ export interface RaftInitial {
   /** Entries up to this index exist only in the snapshot. 0 for a new group. */
   readonly truncatedIndex: LogIndex;
   readonly truncatedTerm: Term;
-  /** At least `truncatedIndex`. */
+  /** The index of the last log entry, or `truncatedIndex` if the log is empty. */
   readonly lastIndex: LogIndex;
   /** Terms of (truncatedIndex, lastIndex], ascending; empty when there are no entries. */
   readonly termRuns: readonly TermRun[];
-  /** The last applied index: at least `truncatedIndex`, at most `hardState.commit` or the snapshot's index. */
+  /**
+   * The last applied index. It is at least `truncatedIndex`. It exceeds `hardState.commit` only if it comes from a
+   * checkpoint or snapshot.
+   */
   readonly appliedIndex: LogIndex;
 }
 

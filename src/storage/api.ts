@@ -19,7 +19,7 @@ export interface CheckpointPointer {
 export interface RecoveredGroup extends Omit<RaftInitial, 'appliedIndex'> {
   readonly group: GroupId;
   readonly replica: ReplicaId;
-  /** Newest first; at most two. */
+  /** The group's checkpoints, newest first. There are at most two. */
   readonly checkpoints: readonly CheckpointPointer[];
   /** The reason why this replica may have lost acknowledged entries, or null if its log is complete. */
   readonly suspect: string | null;
@@ -61,8 +61,8 @@ export interface LogStore {
    */
   succeed(group: GroupId, successor: Successor): RecoveredGroup | null;
   /**
-   * Prepares to reload a replica while the node is running. Saves its hard state, and returns what recovery would find
-   * once the open batch is durable.
+   * Prepares to reload a replica while the node is running. Saves the replica's hard state, and returns what recovery
+   * would find once the open batch is durable.
    */
   reopen(group: GroupId, hardState: HardState, configuration: Configuration): RecoveredGroup;
   /** Returns the group's highest replica id that was removed from this node, or 0. */
@@ -74,7 +74,8 @@ export interface LogStore {
   /** Whether this replica may have existed on this node and been lost along with part of the log. */
   mayHaveLost(group: GroupId, replica: ReplicaId): boolean;
   /**
-   * Records that a replica was rejected because of `mayHaveLost`. Only higher ids are accepted for the group afterward.
+   * Records that this node refused to create a replica because of `mayHaveLost`. Afterward, only higher replica ids are
+   * accepted for the group.
    */
   refuseLostReplica(group: GroupId, replica: ReplicaId): void;
   /**
@@ -93,9 +94,15 @@ export interface LogStore {
   saveCheckpoint(group: GroupId, checkpoint: CheckpointPointer): void;
   /** Removes the record of a checkpoint that was found to be corrupt. */
   dropCheckpoint(group: GroupId, file: string): void;
-  /** Advances the truncation point. Disk space is freed later, one generation at a time. */
+  /**
+   * Drops the entries up to `index`. Their disk space is freed later, when a whole store of entries is deleted
+   * (log/generations.ts).
+   */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
-  /** Stores a small node-level value, such as the node's identity, the shard map, hints or fences. */
+  /**
+   * Stores a small node-level value, such as the node's identity, its leader hints, or the highest coordinator term
+   * that it has seen.
+   */
   putNodeValue(name: string, value: Uint8Array): void;
   /** The history of disk failures. Each is recorded in the same batch as the data loss that revealed it. */
   readonly diskFailures: DiskFailures;
@@ -107,8 +114,8 @@ export interface LogStore {
   readonly openBytes: number;
   readonly writing: boolean;
   /**
-   * Writes and fsyncs the open batch, then advances the watermark. With `log.sync` off, a batch that contains only
-   * client writes isn't fsynced.
+   * Writes and fsyncs the open batch, then advances the watermark (the number of the last durable batch; see
+   * log/watermark.ts). With `log.sync` off, a batch that contains only client writes isn't fsynced.
    */
   flush(done: Done): void;
   /**
@@ -128,8 +135,8 @@ export interface LogStore {
     done: (error: Error | null, entries: Entry[] | null) => void,
   ): void;
   /**
-   * Returns the size of a group's entries after its truncation point, or after `after` if that is later. The size of a
-   * partial run is estimated.
+   * Returns the size in bytes of a group's entries after index `after`, or of all its entries if `after` is omitted.
+   * The result may be an estimate, because sizes are tracked for ranges of entries (log/run.ts).
    */
   logBytes(group: GroupId, after?: LogIndex): number;
   close(done: Done): void;
@@ -189,8 +196,9 @@ export type CheckpointPace = 'paused' | 'throttled' | 'full';
 export interface CheckpointStore {
   /**
    * Writes a checkpoint incrementally, interleaved with other work. It writes a temporary file, fsyncs it, renames it,
-   * and fsyncs the directory. `pace` (default: `full`) is called before each step. It is ignored while clients are
-   * overwriting so much of the source that slowing down would hurt them more.
+   * and fsyncs the directory. `pace` (default: `full`) is called before each step. The pace is ignored once clients
+   * have overwritten much of the source. The checkpoint keeps the old values in memory, so a slow checkpoint could then
+   * block writes.
    */
   write(
     meta: CheckpointMeta,
@@ -225,8 +233,8 @@ export interface CheckpointStore {
   ): void;
   /**
    * Deletes the group's files that are neither in `keep` nor being streamed, including files left by crashes. A
-   * partially received file that is newer than everything in `keep` is kept for a while, because its transfer may
-   * resume. If `keep` is empty, that file is deleted too.
+   * partially received file that is newer than everything in `keep` stays for a while, because its transfer may resume.
+   * If `keep` is empty, complete checkpoint files stay, and partial files that aren't in use are deleted.
    */
   prune(group: GroupId, keep: readonly CheckpointPointer[], done: Done): void;
   /**

@@ -32,7 +32,10 @@ const RECORD_OVERHEAD_BYTES = 256;
 const COLLECT_MS = 10;
 const KEY_BYTES = 16;
 const CRC_BYTES = 4;
-/** Keys and short records are carved from buffers of this size. Allocating each one would cost more than writing it. */
+/**
+ * Keys and short records are carved from buffers of this size. Allocating a separate buffer for each record would cost
+ * more than writing the record.
+ */
 const SLAB_BYTES = 64 * 1024;
 
 export interface ColdStoreDeps {
@@ -56,7 +59,7 @@ interface Space {
 
 export class BufferedColdStore implements ColdStore {
   private spaceCount = 0;
-  /** The spaces that have buffered records. */
+  /** The spaces (see `ColdSpace`) that have buffered records. */
   private changed: Space[] = [];
   /** Dropped spaces that still have records on the disk. */
   private readonly dropped: Space[] = [];
@@ -180,7 +183,8 @@ export class BufferedColdStore implements ColdStore {
     if (this.isWriting || this.isStopped) return;
     this.cancelTimer?.();
     this.cancelTimer = null;
-    // Clear only between batches, because a batch in flight could write records back after the deletion.
+    // Delete a dropped space's records only between batches, because a batch in flight could write records back after
+    // the deletion.
     this.clearNext();
     const spaces = this.changed;
     if (spaces.length === 0) return;

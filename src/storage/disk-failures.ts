@@ -11,7 +11,10 @@ import { ByteReader, ByteWriter, type WallMs } from '../base/index.js';
 export const VALUE_DISK = 'disk';
 const VERSION = 1;
 
-/** One incident can surface in many places as they are read, so failures within this time count as one. */
+/**
+ * Failures within this time count as one, because a single incident can corrupt many records, which are found at
+ * different times.
+ */
 const ONE_FAILURE_MS = 600_000;
 /** A single failure is forgotten after a week. */
 const REMEMBERED_MS = 7 * 86_400_000;

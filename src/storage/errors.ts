@@ -11,7 +11,7 @@ export type StorageErrorCode =
   | 'LOG_MISSING'
   /** The data directory was removed or replaced while the node was running. */
   | 'DIRECTORY_GONE'
-  /** A node-level record (identity or fences) is corrupt, so the node can't start. */
+  /** A node-level record, such as the node's identity, is corrupt, so the node can't start. */
   | 'CORRUPT_NODE_RECORD'
   /** A log entry is corrupt. */
   | 'CORRUPT_ENTRY'

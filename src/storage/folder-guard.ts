@@ -12,7 +12,9 @@ import type { CancelTimer, Done, Files, Timers } from '../ports/index.js';
 import { closeAfter, runSteps } from './atomic-file.js';
 
 const POLL_MS = 500;
-/** Errors that mean that the path is now a file, or that the file server no longer knows it. */
+/**
+ * Error codes that mean that the directory is gone: its path is now a file, or a network file system no longer has it.
+ */
 const GONE: ReadonlySet<unknown> = new Set(['ENOTDIR', 'ESTALE']);
 
 export interface FolderGuardDeps {

@@ -5,10 +5,11 @@
  *   quorate format 8
  *   cluster version 7
  *
- * The first line identifies the directory layout. It is the same in every format except for the number, so any build
- * can recognize other formats. The second line is the lowest cluster version that can read everything in the directory
- * (docs/decisions/0015-cluster-version.md). It is updated after the cluster version is raised, so it may be too low
- * after a crash. In that case the log itself stops an older build.
+ * The first line identifies the directory layout. Only its number differs between formats, so any build can recognize a
+ * format that it doesn't support. The second line is the lowest cluster version that can read everything in the
+ * directory (docs/decisions/0015-cluster-version.md). That line is updated after the cluster version is raised, so it
+ * may be too low after a crash. In that case an older build still exits as soon as it finds the newer version in the
+ * log.
  */
 import {
   decodeUtf8,

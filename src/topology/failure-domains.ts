@@ -2,9 +2,10 @@
  * Failure domains form a tree built from the nodes' labels, with the widest domains at the top. This file computes how
  * much a replica would share domains with its shard's other replicas, and the minimum that is possible.
  *
- * "Sharing" is a single number that is only used for comparisons. The count of other replicas in the node's widest
- * domain outweighs any count in narrower domains, and so on down. A set of nodes has minimal sharing when no single
- * node can be swapped out to lower its own sharing, so everything here handles one replica at a time.
+ * "Sharing" is a single number that is only used for comparisons. It counts the shard's other replicas in each of the
+ * node's domains, and a replica in a wider domain outweighs any number of replicas in narrower domains. A shard's total
+ * sharing is minimal when no single replica can lower its own sharing by moving to another node. The functions here
+ * therefore handle one replica at a time.
  *
  * Nodes are numbered from 0.
  */
@@ -34,8 +35,8 @@ export class FailureDomains {
     private readonly accepts: readonly boolean[],
     membersMax: number,
   ) {
-    // Each level's count is one digit of the sharing number. Labels that don't fit in a double (more than 17, with 7
-    // replicas) are ignored.
+    // The sharing number has one digit for each label level, in base `membersMax + 1`. Levels that don't fit in a
+    // double are ignored. With 7 replicas, 17 levels fit.
     const levelsMax = Math.floor(52 / Math.log2(membersMax + 1));
     const levels = Math.min(levelsMax, Math.max(0, ...labels.map((list) => list.length)));
     const priceAt = (level: number): number => (membersMax + 1) ** (levels - level - 1);
@@ -123,9 +124,9 @@ function countAccepting(domain: Domain): number {
  * once per shard.
  */
 export class NodePool {
-  /** For each domain, its nodes that have no narrower domain. */
+  /** For each domain, the nodes in the pool that belong to it directly rather than to a subdomain. */
   private readonly nodes = new Map<Domain, number[]>();
-  /** For each domain, its number of nodes, including narrower domains. */
+  /** For each domain, the number of its nodes that are in the pool, including those in subdomains. */
   private readonly counts = new Map<Domain, number>();
 
   constructor(private readonly domains: FailureDomains) {
@@ -133,8 +134,9 @@ export class NodePool {
   }
 
   /**
-   * Calls `isFound` for nodes that aren't in `others` and share at most `sharingMax` with them, until it returns true.
-   * Returns that node, or -1. Nodes for which it returns false are removed from the pool.
+   * Searches the nodes that aren't in `others` and whose sharing with `others` is at most `sharingMax`. Returns the
+   * first such node for which `isFound` returns true, or -1. Nodes for which `isFound` returns false are removed from
+   * the pool.
    */
   find(others: readonly number[], sharingMax: number, isFound: (node: number) => boolean): number {
     return this.findWithin(this.domains.root, 0, others, others, sharingMax, isFound);
@@ -205,7 +207,7 @@ export interface Shares {
   readonly replicas: number;
   /** Each node's weight. */
   readonly weights: readonly number[];
-  /** For each domain, the replicas that stay on nodes that don't accept new ones. */
+  /** For each domain, the number of replicas that stay on nodes that don't accept new replicas. */
   readonly kept: ReadonlyMap<Domain, number>;
 }
 
@@ -235,11 +237,15 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
       merged.push(...(costs.get(sub) as number[]).map((cost, i) => cost + i * sub.sharingCost));
     }
     weightOf.set(domain, weight);
-    // Keep one more position than a shard needs, to detect whether the last one has an equally good alternative.
+    // Keep one more cost than a shard has replicas, to detect whether the last replica has an equally cheap
+    // alternative.
     costs.set(domain, merged.sort((a, b) => a - b).slice(0, wanted.replicas + 1));
   }
 
-  /** `least` and `most` bound how many of a shard's replicas are in the domain when sharing is minimal. */
+  /**
+   * Divides `total` replicas among the domain's nodes and subdomains. `least` and `most` bound how many of each shard's
+   * replicas are in the domain when sharing is minimal.
+   */
   function divide(domain: Domain, total: number, least: number, most: number): void {
     const all = costs.get(domain) as number[];
     const parts: Part[] = domain.nodes.map((node) => ({
@@ -270,8 +276,9 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
 }
 
 /**
- * The minimum and maximum number of the `count` cheapest positions in `all` that can belong to the part whose positions
- * are `own`.
+ * Returns the minimum and maximum number of a shard's replicas in one part (node or subdomain) of a domain, if the
+ * shard has `count` replicas in the domain's cheapest positions. `all` has the sorted costs of all positions in the
+ * domain, and `own` has the costs of the part's positions.
  */
 function placesIn(
   own: readonly number[],
@@ -286,9 +293,9 @@ function placesIn(
 }
 
 /**
- * Divides `total` in proportion to the weights, within each part's limits. In each pass, the parts that exceed their
- * upper limits or those below their lower limits (whichever were clamped by more) are fixed, and the remainder is
- * divided again.
+ * Divides `total` in proportion to the weights, within each part's limits. Each pass clamps the shares to their limits.
+ * If clamping added to the total, the parts at their lower limits keep those shares. Otherwise the parts at their upper
+ * limits do. The next pass divides the remainder among the other parts.
  */
 function divideByWeight(total: number, parts: readonly Part[]): number[] {
   const shares = parts.map(() => 0);

@@ -1,10 +1,10 @@
 /**
- * Each group's last known leader. A hint records the term and configuration version in which the leader was seen. A
- * lower pair never replaces a higher one, so gossip can arrive late, twice or out of order, and all nodes still
- * converge on the same hints. Hints are only used for routing, and guarantee nothing.
+ * Each group's last known leader. A hint records the term and configuration version in which the leader was seen. An
+ * older hint never replaces a newer one, so gossip can arrive late, twice or out of order, and all nodes still converge
+ * on the same hints. Hints are only used for routing, and guarantee nothing.
  *
  * Every accepted hint gets this table's next sequence number. Gossip keeps a cursor for each peer and sends the hints
- * after it, so a round's cost depends on the number of changes rather than the number of groups.
+ * after that cursor, so the cost of a gossip round depends on the number of changes rather than the number of groups.
  */
 import {
   isImplausible,
@@ -34,7 +34,10 @@ interface StoredHint extends LeaderHint {
 const FORMAT_VERSION = 1;
 /** u32 group, u64 term, u64 configuration version, u32 node. */
 const HINT_BYTES = 24;
-/** Twice the number of groups in a cluster with one shard per slot. Hints for further groups are dropped. */
+/**
+ * The maximum number of hints, which is twice the number of groups in a cluster with one shard per slot. Hints for
+ * further groups are dropped.
+ */
 const GROUP_COUNT_MAX = 32_768;
 /** Change lists shorter than this aren't compacted. */
 const CHANGES_COMPACT_MIN = 64;
@@ -175,7 +178,8 @@ export class LeaderHints {
 }
 
 /**
- * Whether the term and configuration version are higher, or are equal and the hint names a previously unknown leader.
+ * Whether a hint should replace `present`. The higher term wins, and then the higher configuration version. If both are
+ * equal, the hint must name a leader, and `present` must either name none or be from before this node started.
  */
 function isNewer(
   present: StoredHint,

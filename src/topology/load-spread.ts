@@ -2,8 +2,9 @@
  * Finds the next change that spreads load more evenly over the nodes (docs/decisions/0114-balancing.md). A shard's load
  * counts toward the node that leads it. A node's *level* is its load divided by its fair share, so 1 is perfectly even.
  *
- * Every change lowers the sum of load times level over all nodes by at least a margin. A steady load therefore can't
- * cause a cycle, and measurement errors don't cause a change to be undone.
+ * Imbalance is measured by multiplying each node's load by its level, and summing over all nodes. Every change lowers
+ * that sum by at least a margin. A steady load therefore can't cause a cycle of moves, and measurement errors don't
+ * cause a change to be undone.
  */
 import { machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { planRelocations, type PlacedShard, type PlacementNode, type Relocation } from './placement.js';
@@ -13,14 +14,14 @@ export const UNEVEN_RATIO = 0.15;
 /** Balancing continues until all levels are this close to 1. */
 export const EVEN_RATIO = 0.1;
 /**
- * After a change, the source node must still exceed the receiver's previous level by this much, plus a fraction of the
- * shard's own level.
+ * After a move, the source node's level must still exceed the level that the receiver had before, by at least `MARGIN`.
+ * The required gap grows by `MEASUREMENT_ERROR` times the shard's load, relative to a node's share.
  */
 const MARGIN = 0.05;
 const MEASUREMENT_ERROR = 0.1;
 /** A shard with less than this fraction of a node's share isn't worth moving, unless most shards are that small. */
 const MOVED_LEVEL_MIN = 0.02;
-/** These bound the work for one decision. */
+/** The next four limits bound the work for one decision. */
 const SHARDS_PER_NODE_MAX = 16;
 const OUTLIERS_MAX = 4;
 const PLANS_TRIED_MAX = 8;
@@ -45,7 +46,10 @@ export interface ReplicaChange {
   readonly enables: LeaderMove;
 }
 
-/** `gain` is how much the moves lower the sum of load times level, or 0 if they aren't worthwhile. */
+/**
+ * A set of leader moves. `gain` is how much they lower the imbalance (see the top of this file), or 0 if they aren't
+ * worthwhile.
+ */
 interface Change {
   readonly moves: LeaderMove[];
   readonly gain: number;
@@ -65,7 +69,7 @@ export class LoadSpread {
   /** The level that most nodes can reach. It is below 1 if some shards are larger than a node's share. */
   private readonly usualLevel: number;
 
-  /** Only nodes that accept replicas have a share. */
+  /** Computes each node's share and load. Only nodes that accept replicas have a share. */
   constructor(
     private readonly nodes: readonly PlacementNode[],
     private readonly shards: readonly LoadedShard[],
@@ -91,12 +95,12 @@ export class LoadSpread {
     return this.loads.get(node) ?? 0;
   }
 
-  /** 0 for a node without a share. */
+  /** Returns the node's load divided by its share, or 0 for a node without a share. */
   levelOf(node: NodeId): number {
     return this.loadOf(node) / (this.shares.get(node) ?? Infinity);
   }
 
-  /** The nodes that are far below the others, with the idlest last. */
+  /** The nodes whose level is far below `usualLevel`, with the idlest last. */
   private get idleNodes(): NodeId[] {
     return this.ranked.filter((node) => this.levelOf(node) < this.usualLevel * (1 - UNEVEN_RATIO));
   }
@@ -107,8 +111,9 @@ export class LoadSpread {
   }
 
   /**
-   * Returns the best leader move. If no single move helps, returns the best move off a busy node together with moves in
-   * which the receiver hands other shards onward or back. Empty if nothing helps.
+   * Returns the best single leader move. If no single move helps, returns the best combination: one move off a busy
+   * node, plus moves that pass some of the receiver's other shards to third nodes or back to the busy node. Returns an
+   * empty list if nothing helps.
    */
   leaderMoves(mayMove: ShardFilter): LeaderMove[] {
     const options = this.leaderOptions(mayMove);
@@ -213,14 +218,18 @@ export class LoadSpread {
     return highestAfter < highestBefore && gain >= 2 * moved * margin ? { moves, gain } : none;
   }
 
-  /** Tries followers first, because moving a follower doesn't pause writes. */
+  /**
+   * Yields the sets of relocations that give `move.to` a replica of the shard. It tries to move a follower first,
+   * because moving a follower doesn't pause writes.
+   */
   private *waysToMove(shard: LoadedShard, move: LeaderMove, mayMove: ShardFilter): Generator<Relocation[]> {
     const { to } = move;
     for (const from of [...shard.nodes.filter((node) => node !== shard.leader), shard.leader]) {
       if (!this.shares.has(from) || !this.mayReplace(shard, from, to)) continue;
       const there: Relocation = { group: shard.id, add: [to], drop: [from], reason: 'balance' };
       if (this.replicasPerWeight(to) < this.replicasPerWeight(from)) yield [there];
-      // If `to` leads the shard, the shard's load goes to its next replica.
+      // Whether another shard's replica can leave `to` without canceling the gain. If `to` leads that shard, the
+      // shard's load goes to its next replica.
       const isHarmless = ({ id: group, leader, nodes, load }: LoadedShard): boolean =>
         leader !== to ||
         this.rated([move, { group, from: to, to: nodes.find((node) => node !== to) ?? from, load }]).gain > 0;
@@ -240,8 +249,8 @@ export class LoadSpread {
   }
 
   /**
-   * Whether `to` is on a different machine from the shard's other replicas, and shares failure domains with them no
-   * more than `from` does.
+   * Whether the shard's replica may move from `from` to `to`. `to` must be on a different machine from the shard's
+   * other replicas, and must not share more failure domains with them than `from` does.
    */
   private mayReplace({ nodes }: PlacedShard, from: NodeId, to: NodeId): boolean {
     const labelsOf = (node: NodeId): readonly string[] =>

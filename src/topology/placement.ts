@@ -45,7 +45,10 @@ export interface Relocation {
   readonly group: GroupId;
   readonly add: readonly NodeId[];
   readonly drop: readonly NodeId[];
-  /** Shown to operators. If several reasons apply, this is the first in the type's order. */
+  /**
+   * The reason that is shown to operators. If several reasons apply, this is the one listed first in
+   * `RelocationReason`.
+   */
   readonly reason: RelocationReason;
 }
 
@@ -86,14 +89,14 @@ export function planFirstPlacement(
 }
 
 // Plans which replicas move to which nodes. The necessary changes come first: replicas on leaving nodes are moved,
-// missing replicas are added, and replicas that needlessly share a failure domain are separated. Then, if requested, it
-// balances with the fewest moves that bring each node to its fair share, rounded up or down. All other replicas stay
-// where they are, so once a plan has been executed, there is nothing left to plan.
+// missing replicas are added, and replicas that needlessly share a failure domain are separated. Then, if requested,
+// the plan balances with the fewest moves that bring each node to its fair share, rounded up or down. All other
+// replicas stay where they are, so once a plan has been executed, there is nothing left to plan.
 //
-// Two replicas are never placed on the same machine, even if that leaves a shard with too few.
+// Two replicas are never placed on the same machine, even if that leaves a shard with too few replicas.
 //
-// The ring proposes a target among the nodes that are below their share. Nodes and shards are numbered from 0 here, in
-// id order, so that the result doesn't depend on the input order.
+// The hash ring (ring.ts) proposes each target from among the nodes that are below their share. Nodes and shards are
+// numbered from 0 here, in id order, so that the result doesn't depend on the input order.
 
 /** Shares are sums of fractions, so a share this close to an integer is treated as that integer. */
 const ROUNDING = 1e-6;
@@ -212,8 +215,9 @@ class Placement {
 
   /**
    * Moves replicas until no node is above its ceiling or below its floor, as far as that is possible without increasing
-   * any shard's sharing. Free moves don't make the plan longer, because they only change the target of a replica that
-   * moves anyway, or which of a shard's replicas stays.
+   * any shard's sharing. With `allowed` set to "free moves", only changes that don't make the plan longer are used.
+   * Such a change picks a different target for a replica that moves anyway, or drops a different one of a shard's
+   * replicas.
    */
   balance(allowed: AllowedMoves): void {
     balance(
@@ -230,7 +234,8 @@ class Placement {
     const stuck = new Map<number, number>();
     for (const [shard, members] of this.members.entries()) {
       const before = this.before[shard] as number[];
-      // If no other node can take its replica, a leaving node keeps it, because the number of voters must never drop.
+      // If no other node can take a leaving node's replica, the replica stays, because a move must never reduce the
+      // number of voters.
       const stay = before
         .filter((node) => this.nodes[node]?.role === 'leaves')
         .sort((a, b) => Number(this.isApart(members, b)) - Number(this.isApart(members, a)))
@@ -386,8 +391,8 @@ class Placement {
   }
 
   /**
-   * Picks the member to remove when there are too many. It prefers the one that shares the most, then one that accepts
-   * no new replicas, then the last in the list.
+   * Picks the member to remove when there are too many. It picks the member with the highest sharing. Ties go to a node
+   * that accepts no new replicas, and then to the last member in the list.
    */
   private mostShared(members: readonly number[]): number {
     const rank = (node: number): number => {
@@ -462,7 +467,7 @@ function withUnknown(nodes: readonly PlacementNode[], shards: readonly PlacedSha
   return [...nodes, ...[...gone].map((id): PlacementNode => ({ id, role: 'leaves' }))];
 }
 
-/** The maximum number of names in a message. A cluster may have hundreds. */
+/** The maximum number of failure domain names in a message. A cluster may have hundreds of domains. */
 const NAMES_MAX = 5;
 
 export interface StuckNode {
@@ -504,19 +509,19 @@ function placementProblems(
   return problems;
 }
 
-/** Skips domains that contain all nodes. */
+/** Returns the widest domain that has more than one part, skipping domains whose only part is a single subdomain. */
 function widestWithParts(domain: Domain): Domain {
   const only = domain.subdomains.find(({ acceptingNodes }) => acceptingNodes > 0);
   return domain.acceptingParts === 1 && only !== undefined ? widestWithParts(only) : domain;
 }
 
 // Chooses preferred leaders so that all nodes lead the same number of shards, changing as few shards as possible. It
-// first tries to bring every node to the average. Where the replicas don't allow that, it continues as long as some
-// node leads at least two more shards than another node that it can pass a shard to.
+// first tries to bring every node to the average. The location of the replicas may not allow that. In that case, nodes
+// keep passing shards to nodes that lead at least two fewer shards, for as long as that is possible.
 
 /**
- * As far as the replicas allow, the number of shards that each node leads differs by at most one, ignoring leaving
- * nodes. Returns only the shards whose preferred leader changes.
+ * As far as the location of the replicas allows, the numbers of shards that any two nodes lead differ by at most one.
+ * Leaving nodes are ignored. Returns only the shards whose preferred leader changes.
  */
 export function planLeaders(
   nodes: readonly PlacementNode[],
@@ -581,9 +586,10 @@ function balanceLeaders(
 }
 
 /**
- * Starting with the nodes that lead the most shards, each passes one shard to a node that leads at least two fewer, so
- * no node gets back up to that maximum. A node that has no path to such a receiver never will, and neither will the
- * nodes that its search visited.
+ * Lowers the highest number of shards that any node leads. Starting with the nodes that lead the most, each node passes
+ * one shard to a node that leads at least two fewer. The receiver thus stays below the old maximum. If a node has no
+ * path to such a receiver, it never will. The same holds for the nodes that its search visited, so they are all marked
+ * `stuck`.
  */
 function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
   const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);

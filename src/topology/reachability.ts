@@ -1,7 +1,8 @@
 /**
  * Tracks which nodes can reach each other. Each node reports the nodes that it no longer receives frames from, whenever
- * that set changes. Gossip spreads each node's latest report, so it also arrives at nodes that the reporter can't
- * reach. A node without a report is assumed to reach all others, because no node should be declared dead on a guess.
+ * that set changes. Gossip spreads each node's latest report, so the report also arrives at nodes that the reporter
+ * can't reach. A node without a report is assumed to reach all others, because no node should be declared dead on a
+ * guess.
  */
 import type { NodeId } from '../base/index.js';
 
@@ -50,8 +51,9 @@ export class Reachability {
   }
 
   /**
-   * Whether the node's links to most other nodes are broken, in either direction. Nodes that most others can't reach
-   * are ignored, because they are dead, and many dead nodes must not make every node look isolated.
+   * Whether the node's links to most other nodes are broken, in either direction. Links to nodes that most of the
+   * cluster can't reach are ignored, because those nodes are dead. Otherwise many dead nodes would make every node look
+   * isolated.
    */
   isIsolated(node: NodeId, others: readonly NodeId[]): boolean {
     const present = others.filter((other) => !this.isMissedByMost(other));

@@ -18,7 +18,7 @@ export interface RingNode {
 }
 
 export interface Ring {
-  /** Sorted by id. */
+  /** The ring's nodes, sorted by id. */
   readonly nodes: readonly RingNode[];
   /** The points in ascending order. */
   readonly positions: Uint32Array;
@@ -87,8 +87,9 @@ export function firstOnRing(ring: Ring, shard: GroupId, accepts: (index: number)
 }
 
 /**
- * A ring of the nodes that are still open, for example to take one more replica. Closed nodes are skipped. Once half of
- * the nodes are closed, they are removed, so that finding the last open nodes is as fast as finding the first.
+ * A ring of the nodes for which `isOpen` is still true, for example those that can take one more replica. The other
+ * (closed) nodes are skipped. Once half of the nodes are closed, they are removed from the ring, so that finding the
+ * last open nodes is as fast as finding the first.
  */
 export class OpenRing {
   private readonly closed = new Set<number>();

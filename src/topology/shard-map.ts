@@ -1,6 +1,6 @@
 /**
- * The shard map: the cluster's nodes, which shard owns each slot, and which nodes have its replicas. Each version is an
- * immutable object that is replaced as a whole by the next.
+ * The shard map: the cluster's nodes, which shard owns each slot, and which nodes have each shard's replicas. Each
+ * version is an immutable object that is replaced as a whole by the next.
  *
  * Invariants: node ids and shard ids are unique, slot ranges don't overlap, replica ids are unique within a shard, and
  * every replica's node is in the map. Slots may have no owner while a cluster is being created.
@@ -56,16 +56,19 @@ export class ShardMap {
 
   /** Throws `RangeError` if the arguments violate the invariants above. */
   constructor(
-    /** Never decreases. 0 for the empty map of a node that has no map yet. */
+    /** The map's version, which never decreases. It is 0 for the empty map of a node that has no map yet. */
     readonly version: MapVersion,
     readonly nodes: readonly NodeEntry[],
-    /** Includes shards without slots: the target of a split, and merged shards that aren't retired yet. */
+    /** All shards, including those without slots: the target of a split, and merged shards that aren't retired yet. */
     readonly allShards: readonly ShardEntry[],
     /** Maps each key to its slot. */
     readonly placements: KeyPlacements = NO_PLACEMENTS,
     /** The version at which a key last changed its shard or slot. */
     readonly routingVersion: MapVersion = 0,
-    /** How many times the routing has changed, in total and because of placements. */
+    /**
+     * How many times the routing has changed in total. `placementChanges` counts the changes that were caused by
+     * placements.
+     */
     readonly routingChanges = 0,
     readonly placementChanges = 0,
   ) {
@@ -88,7 +91,7 @@ export class ShardMap {
     return this.shards[this.bySlot[slot] as number]?.id ?? -1;
   }
 
-  /** Also finds shards that have no slots. */
+  /** Returns the shard with this id, even if it has no slots, or null. */
   shard(id: GroupId): ShardEntry | null {
     return this.shardsById.get(id) ?? null;
   }

@@ -3,8 +3,9 @@
  * checkpoints to followers as Raft snapshots.
  *
  * A checkpoint is written when enough has been applied since the previous one (`CheckpointDue`), on request, and when
- * the previous one is old. The two newest checkpoints are kept. The log is truncated up to the older of the two, but
- * never past a snapshot that is being streamed or whose receiver is still catching up.
+ * the previous one is old. The two newest checkpoints are kept. The log is truncated up to the older of the two.
+ * However, the entries after a snapshot are kept while that snapshot is being streamed, and while its receiver is
+ * catching up.
  */
 import {
   assert,
@@ -24,21 +25,19 @@ import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 export interface CheckpointLimits {
   readonly bytes: number;
   readonly entries: number;
-  /**
-   * How much extra log to retain for slow snapshot receivers and for backups, in addition to the entries after the
-   * older checkpoint.
-   */
+  /** How many bytes of log to retain from before the older checkpoint, for slow snapshot receivers and for backups. */
   readonly logBytesMax: number;
 }
 
 /**
- * The number of received snapshots to keep until the core accepts one. It installs only the last one that it accepted.
+ * The number of received snapshots to remember until one is installed. The Raft core installs only the last snapshot
+ * that it accepted, which may not be the last one received.
  */
 const RECEIVED_MAX = 4;
 
 export class ReplicaCheckpoints implements CheckpointSource {
   readonly streams: SnapshotStreams;
-  /** Newest first; at most two. */
+  /** The replica's checkpoints, newest first. There are at most two. */
   pointers: readonly CheckpointPointer[] = [];
   private readonly limits: DueLimits;
   private readonly logBytesMax: number;
@@ -139,7 +138,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /**
    * Writes a checkpoint of the applied state, unless one is already in progress. A suspect or halted replica never
-   * writes one, because the next startup would trust it. A routine checkpoint is throttled until something needs it.
+   * writes a checkpoint, because its state may be wrong and the next startup would trust the file. With `isRoutine`,
+   * writing is throttled until something has to wait for the checkpoint.
    */
   start(isRoutine = false): void {
     this.isRoutine = isRoutine && (this.isRoutine || !this.writing);
@@ -221,7 +221,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.requests.refuseAll('the replica is installing a snapshot; try again later');
   }
 
-  /** Whether a checkpoint at this index would be the newest, or would replace an unreadable one. */
+  /**
+   * Whether a checkpoint at this index would be newer than all existing checkpoints, or would replace the newest
+   * checkpoint because that file is unreadable.
+   */
   private wouldBeNewest(index: LogIndex): boolean {
     const newest = this.pointers[0];
     if (newest === undefined) return index > 0;
@@ -338,24 +341,27 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 }
 
-/** The target for how long replaying the log may take when this machine restarts. */
+/** A checkpoint is due once replaying the log after a restart would take longer than this. */
 const REPLAY_MS_MAX = 1000;
 
 /** A rough cost model for writing a checkpoint: a fixed cost for the file and its fsyncs, plus a cost per byte. */
 const WRITE_MS = 15;
 const WRITE_BYTES_PER_MS = 20_000;
 /**
- * The replay speed for small commands, which are the slowest per byte. If applying was slower than this, something else
- * delayed it.
+ * The replay speed for small commands, which are the slowest per byte. It caps the estimate of the replay time. If
+ * entries took longer than this to apply, the cause was something else, which a replay wouldn't repeat.
  */
 const REPLAY_BYTES_PER_MS = 10_000;
 
 /**
  * For a follower that is catching up, one log byte costs as much as this many checkpoint bytes, because the follower
- * also has to write it to its own log.
+ * must both apply the entries and write them to its own log.
  */
 const LOG_BYTE_COST = 4;
-/** A follower can catch up on fewer log bytes than this almost instantly. */
+/**
+ * With fewer log bytes than this after a checkpoint, a follower catches up almost instantly, so a fresh checkpoint
+ * isn't worth writing.
+ */
 const FAR_BYTES_MIN = 4 * 1024 * 1024;
 const GOLDEN_RATIO = 1.618034;
 
@@ -417,8 +423,9 @@ export class CheckpointDue {
   }
 
   /**
-   * A checkpoint includes all cold items, and a restart has to load them. A shard with a lot of cold data therefore
-   * waits until its log is as large as that data, or takes as long to apply.
+   * Whether a checkpoint is worth its cost for a shard with cold items, all of which the checkpoint must include. It is
+   * worth writing once the log is as large as the cold data, or once applying the log has taken as long as writing that
+   * data would.
    */
   isWorthWriting(coldBytes: number): boolean {
     return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;

@@ -20,8 +20,8 @@ const SILENCE_MS = 15_000;
 export type SnapshotOffer = Extract<BulkFrame, { kind: 'offer' }>;
 
 /**
- * Builds the message that informs the core that this replica has everything up to the snapshot, whether or not it came
- * from the received file.
+ * Builds the message that tells the Raft core that this replica has everything up to the snapshot's index. The data may
+ * come from the received file, or the replica may have had it already.
  */
 export function snapshotMessage({ from, to, term, snapshot }: SnapshotOffer): Message {
   // The sender's configuration is at least as new as the one in its checkpoint.

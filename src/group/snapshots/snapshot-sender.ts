@@ -41,7 +41,7 @@ interface Follower {
   outdated: LogIndex | null;
   /** The number of consecutive failed attempts. */
   failures: number;
-  /** Why the receiver rejected the last attempt. Empty if it was only busy or didn't reject the attempt. */
+  /** Why the receiver rejected the last attempt. Empty if the receiver didn't reject it, or was only busy. */
   refusal: string;
   /** The number of transfers that were wasted because the log entries after the snapshot were no longer available. */
   restarts: number;
@@ -57,17 +57,17 @@ export interface StreamStatus {
   readonly totalBytes: number;
   readonly resumedFrom: number;
   readonly restarts: number;
-  /** The receiver's reason if it has been rejecting every attempt for minutes. Otherwise empty. */
+  /** If the receiver has been rejecting every attempt for minutes, the reason that it gives. Otherwise empty. */
   readonly refusal: string;
 }
 
 /** The part of the replica's checkpoint manager that the streams use. */
 export interface CheckpointSource {
-  /** Newest first. */
+  /** The replica's checkpoints, newest first. */
   readonly pointers: readonly CheckpointPointer[];
   /** A checkpoint is being written or is queued. */
   readonly isWriting: boolean;
-  /** So much log follows the newest checkpoint that it is cheaper to write a new one before sending. */
+  /** True if the log after the newest checkpoint is so long that it is cheaper to write and send a new checkpoint. */
   readonly isFarBehind: boolean;
   /** Writes a checkpoint if anything was applied since the newest one. */
   start(): void;
@@ -85,9 +85,10 @@ export interface CheckpointSource {
  *     |     interrupted (file stays open) -+                     |
  *     +---- the core requests it again ----+-- log truncated ----+    counts as a restart
  *
- * Restarts must be rare, because each one wastes a whole transfer. Each of the first three restarts doubles both the
- * log retained for the follower and the time it gets to catch up. Further restarts are logged as errors and counted in
- * the metrics, and the backoff between attempts grows.
+ * A restart means that the follower needs a new snapshot, because the log after its snapshot was truncated. Restarts
+ * must be rare, because each one wastes a whole transfer. Each of the first three restarts doubles both the log
+ * retained for the follower and the time it gets to catch up. Further restarts are logged as errors and counted in the
+ * metrics, and the backoff between attempts grows.
  */
 export class SnapshotStreams {
   private readonly followers = new Map<ReplicaId, Follower>();
@@ -175,9 +176,10 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether a follower still needs the entries up to `index`, whose size is `logBytes`. This also aborts any stream
-   * that needs more log than its limit allows, and stops waiting for any follower that hasn't caught up in time. Such a
-   * follower will need another snapshot.
+   * Whether a follower still needs log entries up to `index`. `logBytes` is the size of those entries.
+   *
+   * This method also enforces the retention limits. It aborts any stream that needs more log than its limit allows, and
+   * stops waiting for any follower that hasn't caught up in time. Such a follower will need another snapshot.
    */
   holdsLog(index: LogIndex, logBytes: number): boolean {
     let holds = false;
@@ -242,8 +244,8 @@ export class SnapshotStreams {
     const { followers, commit } = this.replica.raft.status();
     for (const follower of [...this.followers.values()]) {
       const progress = followers.find((f) => f.id === follower.id);
-      // This also covers an interrupted stream, if the core has since found that the follower can catch up from the
-      // log.
+      // `isServed` means that the core is replicating from the log again. That can also happen after an interrupted
+      // stream, if the core has since found that the follower doesn't need the snapshot.
       const isServed = follower.sender === null && progress?.state === 'replicate';
       const isCaughtUp =
         (follower.sentAtMs !== null || isServed) && commit - (progress?.match ?? 0) <= CAUGHT_UP_ENTRIES;
@@ -271,9 +273,9 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether the follower should wait for a fresh checkpoint because the newest one is far behind. Only one is requested
-   * per transfer, and the follower waits only while it is being written, because in a busy group every checkpoint soon
-   * falls behind again.
+   * Whether the follower should wait for a fresh checkpoint because the newest one is far behind. In a busy group,
+   * every checkpoint soon falls behind again. Each transfer therefore requests at most one fresh checkpoint, and the
+   * follower waits only while that checkpoint is being written.
    */
   private needsNewer(follower: Follower): boolean {
     const newest = this.source.pointers[0]?.index ?? 0;
@@ -312,7 +314,7 @@ export class SnapshotStreams {
     sender.start(kept?.stream ?? null);
   }
 
-  /** `untilMs` is how long to keep the file open if this attempt made no progress. */
+  /** If this attempt was interrupted without making progress, its file stays open until `untilMs`. */
   private onEnded(follower: Follower, sender: SnapshotSender, outcome: SendOutcome, untilMs: MonoMs): void {
     follower.sender = null;
     this.host.snapshotTraffic.slots.release(follower);
@@ -443,7 +445,7 @@ export type SendOutcome =
 
 /**
  * Whether a stream should pause because a node is restarting and the remaining nodes are carrying its load. Only
- * streams to learners pause, since they belong to replica moves, which can wait.
+ * streams to learners pause, since learners belong to replica moves, which can wait.
  */
 function yieldsToRestart(host: HostServices, replica: ReplicaContext, to: ReplicaId): boolean {
   return host.isNodeRestarting && isLearner(replica, to);

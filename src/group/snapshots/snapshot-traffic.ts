@@ -8,8 +8,8 @@
 import { assert, type MonoMs } from '../../base/index.js';
 
 /**
- * The burst size, in seconds at the configured rate. A larger burst would slow down clients, and with a smaller one
- * streams couldn't reach the full rate.
+ * The burst size, in seconds at the configured rate. A larger burst would slow down clients, and a smaller burst would
+ * keep streams from reaching the full rate.
  */
 const BURST_SECONDS = 0.1;
 /** The maximum number of concurrent outgoing snapshots. Each holds an open file and one chunk in memory. */

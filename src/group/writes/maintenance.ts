@@ -7,9 +7,9 @@ import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '..
 import { NO_ANSWER, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 
-/** The maximum number of items per command, which limits the work in one entry. */
+/** The maximum number of items per `reap` command, which limits the work in one entry. */
 const REAP_COUNT_MAX = 256;
-/** If a command had fewer items than this, the next one waits for a tick. */
+/** If a `reap` command had fewer items than this, the next command waits for a tick. */
 const REAP_AGAIN_COUNT = 16;
 
 /**
@@ -74,7 +74,10 @@ export class ExpiryReaper implements CommandSink {
 export class RuleMaintenance implements CommandSink {
   private inFlight = false;
   private turn = 0;
-  /** Rules whose last search found few items to evict. Each tick unpauses the rule that has waited longest. */
+  /**
+   * Rules that must wait before their next command, for example because their last search found few items to evict.
+   * Each tick unpauses the rule that has waited longest.
+   */
   private readonly paused: Rule[] = [];
   private readonly out = new ByteWriter(64);
   private mayPromote = true;
@@ -107,7 +110,7 @@ export class RuleMaintenance implements CommandSink {
     const { memory } = replica.machine;
     this.promote();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
-    // A paused entry's writes may still be rolled back, and their versions reused.
+    // Choose no items while an entry is paused. Its writes may still be rolled back, and their item versions reused.
     if (replica.machine.isPaused === true) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
@@ -149,8 +152,9 @@ export class RuleMaintenance implements CommandSink {
 }
 
 /**
- * How long a session may be silent before its pops are redelivered. A node with unsettled pops reports several times in
- * this period, so a node that doesn't report is down or partitioned.
+ * How long a session may be silent before its pops are redelivered. A pop is unsettled until the client's node confirms
+ * that it delivered the reply. A node with unsettled pops reports several times in this period, so a node that doesn't
+ * report is down or partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 
@@ -161,7 +165,8 @@ export const REDELIVER_AFTER_MS = 10_000;
  */
 export class Redelivery implements CommandSink {
   /**
-   * For each session with unsettled pops, its `heardAt` index and the time at which this leader first saw that index.
+   * For each session with unsettled pops, the index of the last entry that showed its node to be alive (`heardAt`), and
+   * the time at which this leader first saw that index.
    */
   private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
 

@@ -12,18 +12,18 @@
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
- * - An entry is paused. Its writes are counted twice and may be rolled back, so they must not cause evictions or
- *   rejections.
+ * - A long-running entry is paused. Its writes count both as applied and as in flight, and may be rolled back, so they
+ *   must not cause evictions or rejections.
  * - A checkpoint is being written and is keeping overwritten items in memory.
- * - The shard's budget may be about to grow, because the shard has placed keys or a hand-over has borrowed memory. This
- *   wait lasts up to `BUDGET_WAIT_MS` and happens once per budget version.
+ * - The shard's budget may be about to grow, because the shard has placed keys or a slot hand-over has temporarily
+ *   reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS` and happens once per budget version.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
  * - A command that needs no memory is never rejected here. If it is its connection's only pending command, it is
  *   `urgent` and overtakes the waiting commands.
- * - As far as this leader knows, applied items plus in-flight writes stay within the budget, except as
- *   `MemoryReservations.mayOverwrite` allows.
+ * - The applied items plus this leader's in-flight writes stay within the budget. Overwrites may exceed it slightly
+ *   (see `MemoryReservations.mayOverwrite`).
  */
 import {
   ByteReader,
@@ -58,11 +58,11 @@ import {
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
 /**
- * How long a write waits for the budget to grow. That takes two round trips between the nodes and the coordinator,
- * because other shards must shrink first.
+ * How long a write waits for the budget to grow. Raising a budget takes two round trips between the nodes and the
+ * coordinator, because other shards must shrink first.
  */
 const BUDGET_WAIT_MS = 3000;
-/** The limit on the total size of waiting writes. It fits several values of the default maximum size. */
+/** The limit on the total size of waiting writes. It is large enough for several values of the default maximum size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
 /** The maximum number of items per `evict` command, which limits the work in one entry. */
@@ -119,7 +119,10 @@ export class WriteAdmission implements CommandSink {
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.expectBudgetUntil`. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** The last budget version that failed to grow while a write waited for it. */
+  /**
+   * The last budget version for which a write waited the whole `BUDGET_WAIT_MS` in vain. Later writes don't wait for
+   * this version to grow.
+   */
   private finalBudgetVersion = 0;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
@@ -271,7 +274,10 @@ export class WriteAdmission implements CommandSink {
     return this.replica.appliedIndex >= this.settledIndex;
   }
 
-  /** A former leader may still apply its evictions, but only the current leader can propose more. */
+  /**
+   * Schedules another admission attempt. Does nothing on a former leader, which may still be applying its evictions but
+   * can't propose more.
+   */
   private wake(): void {
     if (this.replica.raft.role !== 'leader') return;
     this.due = true;
@@ -353,8 +359,8 @@ export class WriteAdmission implements CommandSink {
     const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    // A script runs even when memory is full. If it had to wait for an evictor that finds nothing, a full job queue
-    // would drain very slowly.
+    // A script runs even when memory is full, so it stops waiting once no eviction is in flight. Otherwise, with
+    // nothing to evict, every script that takes jobs from a full queue would wait for the whole timeout.
     const isEvictionOver = evictor === null || (growth.isEstimate && reservations.evictionsInFlight === 0);
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;
@@ -364,7 +370,10 @@ export class WriteAdmission implements CommandSink {
     return 'OUT_OF_MEMORY';
   }
 
-  /** A hand-over borrows memory from all shards, so a write that exceeds the whole budget now may fit later. */
+  /**
+   * Whether a slot hand-over has temporarily reduced the budgets of all shards. If so, a write that exceeds the whole
+   * budget now may fit later.
+   */
   private get isBudgetTemporary(): boolean {
     return this.host.clock.monoMs() < this.expectsBudgetUntilMs;
   }
@@ -376,8 +385,9 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether a write may run although memory is full. It still reserves its full size, so that if an in-flight delete
-   * removes the value that it would have replaced, no other write gets that memory.
+   * Whether a write may run although memory is full, because it goes straight to disk or replaces a value that is at
+   * least as large. The write still reserves its full size. An in-flight delete may remove the old value first, and the
+   * freed memory must not go to another write.
    */
   private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
@@ -470,13 +480,16 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
 /** The hard limit on a shard's data, regardless of its budget. A table has only enough segments for this much. */
 export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
- * A checkpoint in progress keeps overwritten items in memory. They may exceed the budget by this fraction plus this
- * many bytes, and beyond that writes wait for the checkpoint. This uses half of the headroom in `memory.max` x 1.15,
- * and a node writes only one checkpoint at a time.
+ * A checkpoint in progress keeps overwritten items in memory. With those items, a shard may exceed its budget by
+ * `PINNED_SHARE` of the budget plus `PINNED_BYTES_FREE`. Beyond that, writes wait for the checkpoint. The process may
+ * exceed `memory.max` by 15%, and this takes about half of that headroom. A node writes only one checkpoint at a time.
  */
 const PINNED_SHARE = 1 / 16;
 const PINNED_BYTES_FREE = 4 * 1024 * 1024;
-/** The fraction by which overwrites may exceed the budget if the values that they replace might be gone. */
+/**
+ * The fraction of the budget by which overwrites may exceed it while an in-flight command might remove the values that
+ * they replace (see `mayOverwrite`).
+ */
 const OVERWRITE_SHARE = 1 / 16;
 
 /**
@@ -567,8 +580,9 @@ class MemoryReservations {
   }
 
   /**
-   * Whether to admit an overwrite that doesn't grow the applied state. An in-flight rename, script or eviction may
-   * remove the old value without freeing its memory. The write would then add its full size, so that case is limited.
+   * Whether to admit an overwrite that wouldn't grow the applied state. An in-flight rename, script or eviction may
+   * remove the old value first, without leaving its memory free. The write would then add its full size. While such a
+   * command is in flight, overwrites may therefore exceed the budget only by `OVERWRITE_SHARE`.
    */
   mayOverwrite(bytes: number): boolean {
     if (this.moves === 0 && this.evictionsInFlight === 0) return true;

@@ -31,13 +31,15 @@ export interface MemoryReservation {
   /** The memory that the batch's `evict` command frees. */
   freedBytes: number;
   freedItems: number;
-  /** The number of commands that may remove a value from its key without freeing the value's memory. */
+  /**
+   * The number of commands that may remove a value from its key without freeing the value's memory, such as a rename.
+   */
   moves: number;
 }
 
 /**
- * An entry is applied, and copied to the disk and to peers, without yielding. At this size, that blocks the event loop
- * for a few milliseconds.
+ * The size limit for a batch. An entry is applied, and copied to the disk and to peers, without yielding. At this size,
+ * that blocks the event loop for a few milliseconds.
  */
 export const ENTRY_BYTES_MAX = 256 * 1024;
 export const ENTRY_COMMANDS_MAX = 256;
@@ -64,7 +66,9 @@ export interface WriteBatch {
   readonly reads: number;
   /** The positions of the commands that may overtake waiting commands, in ascending order. Null if there are none. */
   readonly urgent: readonly number[] | null;
-  /** Null if the shard has no budget. */
+  /**
+   * The memory that admission control reserved for the batch. Null before admission, and if the shard has no budget.
+   */
   readonly reservation: MemoryReservation | null;
 }
 

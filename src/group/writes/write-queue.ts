@@ -36,12 +36,15 @@ const APPLY_LAG_MS_MAX = 3000;
  */
 export const HELD_BATCHES_MAX = 16;
 /**
- * How long a leader may hold commands back. This is longer than the default timeout for a leadership transfer, and half
- * as long as the gateway waits for a former leader.
+ * How long a leader may hold commands back. This is longer than a leadership transfer takes to time out with the
+ * default settings. It is half as long as the gateway waits for a former leader's replies (`REROUTE_GRACE_MS`).
  */
 export const HOLD_MS_MAX = 500;
 
-/** Batches beyond this size wait for the next log write, so that one turn doesn't copy several large values. */
+/**
+ * Once a turn has proposed this many bytes, the remaining batches wait for the next log write, so that one turn doesn't
+ * copy several large values.
+ */
 const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
@@ -63,7 +66,10 @@ export class WriteQueue {
   private heldSinceMs: MonoMs | null = null;
   /** The current hold has exceeded one of its limits. */
   private isHoldGivenUp = false;
-  /** Nothing is proposed while a cut is being taken (docs/decisions/0117-cuts.md). The caller limits the duration. */
+  /**
+   * Set while a cut (a consistent point for a backup) is being taken (docs/decisions/0117-cuts.md). Nothing is proposed
+   * during that time. The caller limits the duration.
+   */
   isPaused = false;
 
   constructor(
@@ -177,8 +183,8 @@ export class WriteQueue {
   }
 
   /**
-   * Takes the batches to propose in this turn. Time reads need all of them to be proposed, because only the last batch
-   * has a timestamp later than the reads.
+   * Takes the batches to propose in this turn. If time reads are waiting, it takes all batches regardless of their
+   * size, because only the last batch has a timestamp later than the reads.
    */
   private takeSealed(): WriteBatch[] {
     const { sealed } = this;
@@ -205,7 +211,8 @@ export class WriteQueue {
   /** Returns the index of the appended entry, or 0 if the batch was rejected. */
   private proposeBatch(admitted: WriteBatch): LogIndex {
     const { host, replica } = this;
-    // The cluster version never decreases, so the version at the new entry is at least the applied version.
+    // Check the commands against the applied cluster version. The version never decreases, so it will be at least as
+    // high when the new entry is applied.
     const version = replica.serves ? replica.machine.clusterVersion : undefined;
     const batch = version === undefined ? admitted : withoutNewerCommands(admitted, version);
     // An entry that is too large to replicate would never commit and would block all later writes. A command this large
@@ -281,7 +288,8 @@ export class Proposals {
   peek(index: LogIndex, term: Term): WriteBatch | null {
     for (let first = this.queue[this.head]; first !== undefined; first = this.queue[this.head]) {
       if (first.index === index && first.term === term) return first.batch;
-      // Terms never decrease along the log, so a committed entry also rules out later proposals from earlier terms.
+      // Terms never decrease along the log, so a proposal from an earlier term than this entry can never be committed,
+      // even at a higher index.
       if (first.index > index && first.term >= term) break;
       this.drop();
       refuseBatch(first.batch, 'NOT_LEADER', 0);

@@ -1,6 +1,6 @@
 /**
- * Reads checkpoint files in three ways: in full to verify or load them, up to the end of the valid prefix of a
- * partially received file, and as raw bytes to send to another replica.
+ * Reads checkpoint files for three purposes. It reads a whole file to verify or load it. It reads a partially received
+ * file to find out how much of it is valid. And it reads raw bytes to send a file to another replica.
  */
 import { assert, InvariantError, UnknownSnapshotFormat, UnknownVersionError } from '../../base/index.js';
 import {
@@ -211,7 +211,10 @@ export function asCorrupt(thrown: unknown): StorageError {
 }
 
 const AHEAD_BYTES = 1024 * 1024;
-/** Space reserved at the front of each buffer for the previous buffer's remainder, when a read spans both. */
+/**
+ * Space reserved at the front of each buffer. When a read spans two buffers, the rest of the old buffer is copied
+ * there.
+ */
 const MARGIN_BYTES = 256 * 1024;
 const NOTHING = new Uint8Array(0);
 
@@ -475,7 +478,10 @@ function headerOf(head: Uint8Array, crc32: Crc32): CheckpointMeta {
   return decodeCheckpointHeader(head.subarray(SECTION_HEAD_BYTES, SECTION_HEAD_BYTES + length), crc32);
 }
 
-/** The footer's CRC covers everything except its own four bytes. Extending it over those gives the whole file's CRC. */
+/**
+ * Returns the CRC of the whole file. The footer's CRC covers everything except the four bytes in which it is stored, so
+ * only those bytes have to be added.
+ */
 function fileCrcOf(foot: Uint8Array, crc32: Crc32): number {
   readSectionHead(foot);
   const footer = decodeFrameOrFooter(foot.subarray(SECTION_HEAD_BYTES));

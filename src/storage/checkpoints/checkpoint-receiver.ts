@@ -173,7 +173,7 @@ function aborted(): StorageError {
   return new StorageError('ABORTED', 'the checkpoint transfer was aborted');
 }
 
-/** How long to pause for each millisecond of work. */
+/** Throttled work pauses for this many milliseconds after each millisecond that it runs. */
 const PAUSE_MS = 3;
 
 /**

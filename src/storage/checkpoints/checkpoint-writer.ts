@@ -72,8 +72,9 @@ export function publish(files: Files, paths: CheckpointPaths, done: Done): void 
 }
 
 /**
- * A slice blocks the event loop, so it is limited to this time plus an amount that depends on the source's garbage
- * share. The faster the source is overwritten, the more memory the checkpoint pins, and the sooner it has to finish.
+ * A slice blocks the event loop, so it is limited to `SLICE_MS`, plus an amount that grows with the source's garbage
+ * share. That share is the fraction of the source's items that clients have overwritten since the checkpoint began. The
+ * old values stay in memory until the checkpoint finishes, so a higher share makes the checkpoint more urgent.
  */
 const SLICE_MS = 1;
 const SLICE_MS_PER_GARBAGE = 40;
@@ -87,8 +88,8 @@ const BYTES_PER_SECOND = 96 * 1024 * 1024;
 /** The rate for a throttled checkpoint, which uses about a tenth of a CPU core. */
 const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
- * Above this garbage share, the checkpoint is no longer throttled or paused, because at 1/16 writes may have to wait
- * for it (group/writes/write-admission.ts).
+ * Above this garbage share, the checkpoint is no longer throttled or paused. At a share of 1/16, client writes may have
+ * to wait for the checkpoint (group/writes/write-admission.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
 /** How often a waiting writer checks whether its pace has changed. */
@@ -97,8 +98,8 @@ const WAIT_MS = 50;
 const PIECE_BYTES = 2 * 1024 * 1024;
 
 /**
- * Compresses frames while earlier frames are being written. A slice has at least one frame. It has more if the event
- * loop is so busy that one frame per slice wouldn't reach the target rate.
+ * Writes the file's contents, compressing frames while earlier frames are being written. A slice has at least one
+ * frame. It has more if the event loop is so busy that one frame per slice wouldn't reach the target rate.
  */
 class BodyWriter {
   position = 0;
@@ -286,8 +287,8 @@ class BodyWriter {
 }
 
 /**
- * The most data that the final fsync, or a log fsync, may have to wait for. A slow disk writes this much in tens of
- * milliseconds.
+ * A large file is fsynced after every this many bytes. That limits the data that the file's final fsync, or a log
+ * fsync, may have to wait for. A slow disk writes this much in tens of milliseconds.
  */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 

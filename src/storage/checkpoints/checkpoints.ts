@@ -108,7 +108,7 @@ class FileCheckpoints implements CheckpointStore {
     const sinceMs = this.deps.clock.monoMs();
     const deps = { ...this.deps, chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES, pace };
     const end = (error: Error | null, bytes: number): void => {
-      // Release the frozen state so that it stops pinning garbage.
+      // Release the point-in-time state, so that the values that were overwritten in the meantime can be freed.
       source.release();
       this.inUse.endTemporary(group, temporary);
       if (error) {
@@ -264,7 +264,8 @@ class FileCheckpoints implements CheckpointStore {
       const { files } = this.deps;
       files.list(folder, (error, names) => {
         if (error) return done(error);
-        // Remove the directory too. A retired shard's id is never reused, so it would otherwise stay forever.
+        // Remove the directory too. A retired shard's id is never reused, so its directory would otherwise stay
+        // forever.
         runSteps(
           [(next) => this.remove(folder, names, next), (next) => files.removeFolder(folder, next)],
           done,

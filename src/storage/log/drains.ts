@@ -1,6 +1,7 @@
 /**
- * Drains move the log from memory to its LevelDB stores, which frees journal space, and delete old generations
- * (docs/decisions/0098-journal-and-generations.md). A drain has these steps, and it is safe to crash after any of them:
+ * A drain moves the log's recent changes from memory to the LevelDB stores, which frees space in the journal. It also
+ * deletes old generations, the stores that hold the entries (docs/decisions/0098-journal-and-generations.md). A drain
+ * has these steps, and it is safe to crash after any of them:
  *
  *   1. Write the entries to the current generation, and sync it.
  *   2. Write the state that refers to those entries, and sync it.
@@ -39,7 +40,10 @@ export class Drains {
   /** The running drain, followed by the queued drains. */
   private readonly queue: (() => void)[] = [];
   private removalsInFlight = 0;
-  /** Tracks a relocation from its first read until a drain takes its runs. */
+  /**
+   * The stage of the current relocation, which copies an old generation's remaining runs to the current generation. The
+   * runs are first read into memory, and then wait for a drain.
+   */
   private relocation: 'none' | 'reading' | 'read' = 'none';
   private cancelRelocationTimer: CancelTimer | null = null;
   private onStopped: (() => void) | null = null;
@@ -135,7 +139,10 @@ export class Drains {
 
   // ---- relocation ------------------------------------------------------------------------------------------------
 
-  /** Reads about one segment's worth of runs back into memory. Relocation continues after the next drain. */
+  /**
+   * If old generations are mostly empty, reads about one journal segment's worth of their runs back into memory. The
+   * next drain writes those runs to the current generation, and relocation then continues.
+   */
   private relocateIfSparse(): void {
     const { generations, journal, timers } = this.deps;
     const sparse = generations.findSparse();
@@ -160,7 +167,10 @@ export class Drains {
     });
   }
 
-  /** `packs` contains the run's entries before `from`. The run may be trimmed or dropped between reads. */
+  /**
+   * Reads a run back into memory, starting at index `from`. `packs` contains the entries before `from`, which were
+   * already read. The run may be trimmed or dropped between reads.
+   */
   private relocate(run: Run, packs: EntryPack[], from: LogIndex, done: Done): void {
     const { generations, runs } = this.deps;
     if (run.count === 0 || this.isStopped) return done(null);

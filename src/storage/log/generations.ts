@@ -1,7 +1,10 @@
 /**
  * Generations are the LevelDB stores that hold the log's entries (docs/decisions/0098-journal-and-generations.md). Only
  * the current generation is written to, with ascending keys. Older generations are opened on demand for reading, and
- * each is deleted as a whole. Corrupt data is always reported as an error and never returned as an entry.
+ * each is deleted as a whole. The entries are tracked in runs (run.ts) and stored in packs, which are records of
+ * consecutive entries.
+ *
+ * Corrupt data is always reported as an error and never returned as an entry.
  */
 import { assert, must, type GroupId, type LogIndex, type MonoMs } from '../../base/index.js';
 import { packKey, runOfPackKey, StoredPack } from '../../codec/index.js';
@@ -23,15 +26,18 @@ import { StorageError } from '../errors.js';
 import type { Run } from './run.js';
 
 const FOLDER_NAME = /^entries-(\d+)$/;
-/** The bytes added to a batch per turn. Checksumming and copying this much takes about half a millisecond. */
+/**
+ * The bytes added to a LevelDB write batch per event loop turn. Checksumming and copying this much takes about half a
+ * millisecond.
+ */
 const WRITTEN_BYTES_PER_TURN = 512 * 1024;
 const VERIFIED_PAGE_BYTES = 4 * 1024 * 1024;
 /** A closed generation's store stays open for this long after a read, unless too many stores are open. */
 const IDLE_MS = 2_000;
 const OPEN_STORES_MAX = 16;
 /**
- * How long relocation waits after a generation is closed. Under load, most runs are truncated within this time, so
- * relocating them earlier is wasted work.
+ * How long to wait after a generation is closed before its runs may be relocated (copied to the current generation).
+ * Under load, most runs are truncated within this time, so relocating them earlier is wasted work.
  */
 export const RELOCATION_DELAY_MS = 60_000;
 
@@ -66,8 +72,8 @@ export class Generation {
 export class Generations {
   private readonly all = new Map<number, Generation>();
   /**
-   * Null until the first drain with entries. A generation from before the restart isn't reused, because it may contain
-   * packs that no run refers to.
+   * The generation that drains write to, or null until the first drain with entries. A generation from before the
+   * restart isn't reused, because it may contain packs that no run refers to.
    */
   private current: Generation | null = null;
   private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
@@ -107,7 +113,10 @@ export class Generations {
 
   // ---- writing ---------------------------------------------------------------------------------------------------
 
-  /** Assigns a drain's runs to the current generation and numbers them. Starts a new generation if it is full. */
+  /**
+   * Assigns a drain's runs to the current generation and numbers them. Starts a new generation if the current one is
+   * full.
+   */
   place(runs: readonly Run[]): void {
     if (runs.length === 0) return;
     if (this.current !== null && this.current.placedBytes >= this.deps.logSizes.generationBytes) {
@@ -182,8 +191,9 @@ export class Generations {
   }
 
   /**
-   * Returns the generation whose runs should be relocated. That is the emptiest one, if the closed generations are less
-   * than half full on average. Returns `later` if the answer depends on the most recently closed generation.
+   * Returns the generation whose runs should be relocated, or null if there is none. If the closed generations are less
+   * than half full on average, it is the emptiest of them. A recently closed generation isn't counted
+   * (`RELOCATION_DELAY_MS`). If there is such a generation, the result is `later` instead of null.
    */
   findSparse(): Generation | 'later' | null {
     const { lastClosed } = this;
@@ -455,7 +465,10 @@ class LazyStore {
     });
   }
 
-  /** All writes were synced, so an error here loses no data. If the problem persists, the next open fails. */
+  /**
+   * Closes the store and ignores errors. All writes were synced, so an error here loses no data. If the problem
+   * persists, the next open fails.
+   */
   private closeNow(): void {
     this.isChanging = true;
     (this.store as OrderedStore).close(() => {

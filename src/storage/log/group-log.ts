@@ -87,7 +87,7 @@ export class GroupLog implements HardState {
 
   /**
    * Returns the checkpoints, newest first. A checkpoint from before the start of the log is omitted, because the
-   * entries after it are missing.
+   * entries between it and the start of the log are gone.
    */
   usableCheckpoints(): CheckpointPointer[] {
     return this.checkpoints

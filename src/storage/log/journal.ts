@@ -54,7 +54,10 @@ export function readJournal(
 }
 
 export class Journal {
-  /** A drain is due once this much of the ring has been written. This is also the maximum batch size. */
+  /**
+   * The size of a segment, which is a quarter of the journal. A drain is due once this much of the ring has been
+   * written. This is also the maximum batch size.
+   */
   readonly segmentBytes: number;
   /** The end of the last batch. */
   position = 0;
@@ -139,9 +142,9 @@ export class Journal {
 }
 
 /**
- * Writes the file one page at a time. Linux caches a file in folios as large as the write that created them, up to 2
- * MiB. Every later write to a large folio costs more CPU time, and the process's I/O statistics count it as a write of
- * the whole folio.
+ * Writes the file one page at a time. Linux caches a file in folios (groups of pages) as large as the write that
+ * created them, up to 2 MiB. Every later write to a large folio costs more CPU time, and the process's I/O statistics
+ * count it as a write of the whole folio.
  */
 function writeByPage(bytes: Uint8Array, file: OpenFile, done: Done): void {
   let left = Math.ceil(bytes.length / PAGE_BYTES);

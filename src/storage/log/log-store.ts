@@ -95,7 +95,8 @@ export class NodeLogStore implements LogStore {
       this.putNodeValue(VALUE_UNSYNCED, encodeUnsynced(sync ? '' : bootId));
     if (hasNewLoss) {
       this.putNodeValue(VALUE_LOST, this.lost.encode());
-      // Recovery may have lowered commit indexes. Persist them, because the next recovery won't see the cause.
+      // Recovery may have lowered commit indexes because of the loss. Persist them, because the next recovery won't be
+      // able to detect that loss again.
       for (const { group, hardState } of this.recovered.groups) this.saveHardState(group, hardState);
     }
     this.writer.flushRecovered(done);
@@ -219,7 +220,8 @@ export class NodeLogStore implements LogStore {
       replica,
       hardState,
       configuration,
-      // This is only used as a lower bound for the commit index, and the hard state is up to date.
+      // The core uses this index only as a lower bound for the commit index. 0 is enough, because the hard state has
+      // the current commit index.
       configurationIndex: 0,
       truncatedIndex,
       truncatedTerm,
@@ -347,7 +349,10 @@ export class NodeLogStore implements LogStore {
     this.putNodeValue(VALUE_DISK, this.diskFailures.encode());
   }
 
-  /** Does nothing if `log.sync` is off, because the cause may then be a power loss rather than a faulty disk. */
+  /**
+   * Records a disk failure. Does nothing if `log.sync` is off, because the cause may then be a power loss rather than a
+   * faulty disk.
+   */
   private recordDiskFailure(): void {
     if (this.deps.sync && this.diskFailures.record(this.deps.clock.wallMs()))
       this.putNodeValue(VALUE_DISK, this.diskFailures.encode());

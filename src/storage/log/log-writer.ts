@@ -31,9 +31,9 @@ import type { Watermark } from './watermark.js';
 const DRAIN_DELAY_MS = 10_000;
 
 /**
- * A drain is also due when the batches, excluding padding, reach this fraction of a segment. The process retains
- * several times a drain's size in memory, because each thread that writes to LevelDB has its own malloc arena, which
- * never shrinks.
+ * A drain is also due when the undrained batches, excluding padding, reach this fraction of a journal segment. Smaller
+ * drains save memory. The process retains several times a drain's size, because each thread that writes to LevelDB has
+ * its own malloc arena, which never shrinks.
  */
 const DRAIN_DATA_SHARE = 1 / 2;
 
@@ -57,7 +57,10 @@ export class LogWriter {
    */
   mustSync = false;
   writing = false;
-  /** Null only while the store is opening, because the first batch is made durable before the watermark is opened. */
+  /**
+   * The watermark file (watermark.ts). Null only while the store is opening, because the first batch is made durable
+   * before the watermark is opened.
+   */
   watermark: Watermark | null = null;
   private failure: Error | null = null;
 
@@ -72,11 +75,14 @@ export class LogWriter {
   private onFlushed: Done | null = null;
 
   private readonly drains: Drains;
-  /** Logs whose hard state has changed since the last drain. It changes too often to encode a record every time. */
+  /**
+   * Logs whose hard state has changed since the last drain. A hard state changes too often to encode a state store
+   * record every time, so the drain encodes it.
+   */
   private readonly changedHardStates = new Set<GroupLog>();
   /** The journal's position when the last drain began. */
   private drainPosition = 0;
-  /** The size of the batches since then, without padding. */
+  /** The size of the batches since the last drain began, without padding. */
   private undrainedBytes = 0;
   private cancelDrainTimer: CancelTimer | null = null;
   private isDrainOverdue = false;

@@ -7,8 +7,8 @@
  *   4. Read the state, watermark and journal, replay the journal, and verify the entries after the checkpoints
  *      (recovery.ts).
  *   5. Write the first batch as a drain. It contains the journal's contents, the suspect marks and any log truncations,
- *      and is durable before anything acts on it. After a crash, the suspect replicas are found again, either from
- *      these records or from the same corruption.
+ *      and is durable before any replica starts. After a crash in this step, the next startup finds the same suspect
+ *      replicas, either from the marks or by detecting the same corruption again.
  *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';

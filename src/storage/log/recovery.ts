@@ -61,7 +61,7 @@ export class LogRecovery {
   private readonly reader: RecordReader;
   private readonly groups = new Map<GroupId, GroupRecovery>();
   private readonly values = new Map<string, Uint8Array>();
-  /** The last batch before the first gap. */
+  /** The last batch that was drained or replayed. Replay stops at the first missing batch. */
   private lastReplayed: BatchNumber;
   private corruptRecords = 0;
   private corruptNodeRecord: string | null = null;
@@ -75,8 +75,8 @@ export class LogRecovery {
     this.reader = new RecordReader(crc32);
     this.lastReplayed = found.state.drained;
     const { records } = found.state;
-    // Load runs before replaying the journal, because its entries modify them. Load the other records afterward,
-    // because the journal replaces those by key.
+    // Load the run records before replaying the journal, because the journal's entries modify the runs. Load the other
+    // records afterward, because the journal may have newer versions of them.
     for (const record of records.values()) if (record.key[4] === RecordKind.run) this.onRecord(record);
     this.replayJournal();
     for (const record of records.values()) if (record.key[4] !== RecordKind.run) this.onRecord(record);
@@ -88,7 +88,10 @@ export class LogRecovery {
     return this.unsyncedIn !== '';
   }
 
-  /** The error that prevents the node from starting even if all its replicas are replaced, or null. */
+  /**
+   * The error that prevents the node from starting, or null. These are the problems that replacing the node's replicas
+   * wouldn't fix.
+   */
   get refusal(): StorageError | null {
     const { state, watermark } = this.found;
     if (state.isEmpty && watermark.kind === 'batch' && watermark.batch > 0)
@@ -153,7 +156,8 @@ export class LogRecovery {
     const { state, journal, watermark } = this.found;
     if (this.lastDurable > this.lastReplayed)
       return `log batch ${this.lastReplayed + 1} is missing or corrupt, but batch ${this.lastDurable} was durable`;
-    // The first startup was interrupted. A node writes no data until the watermark exists, so nothing was lost.
+    // The log is blank and has no watermark, so the first startup was interrupted. A node writes no data until the
+    // watermark exists, so nothing was lost.
     if (isBlank && watermark.kind !== 'batch') return null;
     if (watermark.kind === 'absent') return 'the watermark file is missing';
     if (watermark.kind === 'damaged') return 'the watermark file is corrupt';
@@ -191,8 +195,8 @@ export class LogRecovery {
       },
       delete: ignore,
     };
-    // Without the state's drain mark, it is unknown which batches are stale. Only the last consecutive sequence of
-    // batches is sure to have no outdated values.
+    // If the state store has no drain mark (`lastReplayed` is 0), it is unknown which batches were already drained.
+    // Only the last gap-free sequence of batches is then sure to have no outdated values.
     const { batches } = this.found.journal;
     const isAfterGap = ({ number }: JournalBatch, i: number): boolean =>
       batches[i - 1]?.number !== number - 1;
@@ -259,17 +263,17 @@ class GroupRecovery {
   ) {}
 
   /**
-   * Removing a replica leaves only the tombstone, so any other records belong to a later replica, even if its id is
-   * corrupt.
+   * Whether the records belong to a live replica. Removing a replica leaves only its tombstone. If there are other
+   * records, they belong to a later replica, even if the record with that replica's id is corrupt.
    */
   get hasReplica(): boolean {
     return this.hasIntactRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
   }
 
   /**
-   * Startup doesn't need the entries that the newest checkpoint covers, so they are verified only when they are read
-   * (docs/decisions/0102-restarts.md). All of a suspect replica's entries are verified now, because recovering from
-   * lost quorum may rely on its log.
+   * The first entry to verify at startup. Startup doesn't need the entries that the newest checkpoint covers, so they
+   * are verified only when they are read (docs/decisions/0102-restarts.md). All of a suspect replica's entries are
+   * verified now, because recovering from lost quorum may rely on its log.
    */
   get firstIndexToVerify(): LogIndex {
     return this.storedReason === null ? (this.log.newestCheckpoint()?.index ?? 0) + 1 : 0;
@@ -303,7 +307,10 @@ class GroupRecovery {
     for (const key of this.keys) state.delete(key);
   }
 
-  /** If `isStateComplete` is false, overwritten entries may have reappeared, so no entry is treated as committed. */
+  /**
+   * Returns the recovered group. `isStateComplete` is false if the state store has lost changes. Overwritten entries
+   * may then have reappeared, so no entry is treated as committed.
+   */
   finish(
     damaged: ReadonlyMap<Run, LogIndex>,
     isStateComplete: boolean,

@@ -1,4 +1,7 @@
-/** Modifies the runs of all groups, and keeps the runs' state records and the generations' accounting up to date. */
+/**
+ * Modifies the runs (run.ts) of all groups. It keeps each run's record in the state store up to date, along with each
+ * generation's list of runs and their total size.
+ */
 import { ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
 import {
   EntryPack,
@@ -81,7 +84,8 @@ export class RunTable {
     this.forget(run);
     run.generation = 0;
     run.packs = packs;
-    // Trimming may have left an inaccurate size estimate, which would make the run's next generation look sparse too.
+    // Use the exact size. After trimming, `bytes` is only an estimate. If it were too low, the run's next generation
+    // would look mostly empty too, and the run would be relocated again.
     run.bytes = run.packedBytes;
     this.unplaced.push(run);
   }

@@ -1,5 +1,6 @@
 /**
- * Runs are the unit in which the log store tracks entries (docs/decisions/0098-journal-and-generations.md).
+ * The log store tracks entries in runs (docs/decisions/0098-journal-and-generations.md). A run is a range of
+ * consecutive entries from one group and one term. Its entries are stored in packs (codec/disk/entry-pack.ts).
  *
  *   in memory ─ a drain begins ─► placed in a generation ─ its entries are written ─► only in the generation
  *       ▲                                                                                      │
@@ -19,7 +20,7 @@ export class Run implements RunFields {
   /** The run's generation, or 0 while the run is only in memory. */
   generation = 0;
   number = 0;
-  /** Null once the run's entries have been written to the generation. */
+  /** The run's entries in memory, or null once they have been written to the generation. */
   packs: EntryPack[] | null = null;
   /** Whether entries may be appended. */
   isOpen = false;

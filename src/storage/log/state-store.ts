@@ -2,8 +2,9 @@
  * The state store holds all of the log's records except the entries (codec/disk/records.ts). Changes are buffered here,
  * keeping only the latest for each key, until a drain writes them.
  *
- * LevelDB can silently drop batches from its own log file. Every write therefore includes a drain mark with a checksum
- * over all records, which reveals any loss that a later write hasn't repaired.
+ * LevelDB can silently drop batches from its own log file. Every write therefore includes a drain mark, a record with
+ * the last drained batch and a checksum over all other records. The checksum reveals any lost change, unless a later
+ * write has replaced that record anyway.
  */
 import { copyBytes, type BatchNumber } from '../../base/index.js';
 import {
@@ -29,7 +30,10 @@ export interface StateFound {
   readonly loss: string | null;
 }
 
-/** Sorts after every key. It consists of the node's group number and a record kind that is never used. */
+/**
+ * A key that sorts after all real keys. It consists of `NODE_GROUP`, the highest group number, and a record kind that
+ * is never used.
+ */
 const END_OF_KEYS = Uint8Array.of(0xff, 0xff, 0xff, 0xff, 0xff);
 const MARK_ID = idOf(recordKey(NODE_GROUP, RecordKind.drainMark, 0));
 

@@ -5,11 +5,11 @@
  * Invariants:
  * - It is written only after the batch's fsync has returned, so it is never ahead of the disk. A power loss alone
  *   therefore never makes a replica suspect, however many nodes it affects.
- * - It lags by one batch, or by 20 ms plus its own write time, whichever is more. Losing those last batches goes
- *   undetected.
+ * - It lags behind the log by one batch, or by 20 ms plus its own write time, whichever is more. If the batches from
+ *   that interval are lost, the loss goes undetected.
  * - It is fsynced twice per second rather than on every write, which would delay the log's fsyncs. If only the process
- *   dies, its writes are still in the page cache. Only corruption combined with a power loss can go undetected in that
- *   window.
+ *   dies, its writes are still in the page cache. Between two fsyncs, a loss can therefore go undetected only if the
+ *   log is corrupted and power is lost as well.
  * - It has two slots. Writes go to one slot until it is fsynced, and then to the other, so a torn write leaves the last
  *   fsynced value intact.
  *
@@ -72,7 +72,7 @@ export class Watermark {
   private timerAt: MonoMs = 0;
   /** Callbacks from pending `sync` calls. */
   private waiting: Done[] = [];
-  /** The first write error, which is permanent. */
+  /** The first write error. After an error, the watermark is never written again. */
   failure: Error | null = null;
 
   private constructor(
