@@ -19,18 +19,24 @@ import type { KeySampler } from './key-sampler.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
 
 export interface KvOptions {
-  /** A safe, non-negative integer. Replicated state: equal in all shards of a cluster. */
+  /**
+   * The seed for hashing keys, a safe, non-negative integer. It is replicated state, and is the same in all shards of a
+   * cluster.
+   */
   readonly hashSeed: number;
   readonly valueBytesMax: number;
   /** The slot range that the shard was created with. Later log entries can change it. */
   readonly firstSlot: number;
-  /** Inclusive. */
+  /** The last slot of that range, inclusive. */
   readonly lastSlot: number;
-  /** Replicated state: the cluster version at which the shard's log begins. Default: the newest known. */
+  /**
+   * The cluster version at which the shard's log begins. It is replicated state. Default: the newest version that this
+   * build knows.
+   */
   readonly initialClusterVersion?: number;
   /** Cluster versions that this build knows. Only tests set it. */
   readonly versions?: VersionRange;
-  /** Smaller limits for work and stored scripts, equal on every replica. Only tests set it. */
+  /** Smaller limits for work and stored scripts. They must be the same on every replica. Only tests set this. */
   readonly limits?: Partial<ShardLimits>;
   /** How much of the change feed is kept; not part of the state. Default: `DEFAULT_FEED`. */
   readonly feed?: FeedLimits;
@@ -38,11 +44,14 @@ export interface KvOptions {
   readonly scripts?: ScriptRunner;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
-  /** Steps after which `apply` and `read` pause, and the caller must continue them. Default: they never pause. */
+  /**
+   * `apply` and `read` pause after this many steps of work (work-budget.ts), and the caller must continue them.
+   * Default: they never pause.
+   */
   readonly sliceSteps?: number;
   /**
-   * Returns the positions of the requests in an entry that an operator has marked to fail instead of being applied.
-   * They come from the meta group, and are the same on every replica (docs/decisions/0073-apply-failures.md).
+   * Returns the positions of the entry's requests that an operator has marked to fail instead of being applied. These
+   * marks come from the meta group, and are the same on every replica (docs/decisions/0073-apply-failures.md).
    */
   readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }
@@ -62,12 +71,12 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly isApplying: boolean;
   readonly isPaused: boolean;
   continueApply(): void;
-  /** What a paused request or read has allocated, in bytes; 0 if there is none. */
+  /** The bytes that a paused request or read has allocated, or 0 if nothing is paused. */
   readonly requestMemoryBytes: number;
-  /** The position in its entry of the request that is being applied; -1 outside of any request. */
+  /** The position of the running request within its entry, or -1 if no request is being applied. */
   readonly runningPosition: number;
   figures(): KvStats;
-  /** Figures of each database that has items. */
+  /** Statistics for each database that has items. */
   databaseStats(): readonly DatabaseStats[];
   /** Items in memory, of all databases, including expired ones that are not reaped yet. */
   readonly itemCount: number;
@@ -77,16 +86,17 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly hashSeed: number;
   readonly firstSlot: number;
   readonly lastSlot: number;
-  /** Grows with every mutation. */
+  /** The version of the latest change. It increases with every change. */
   readonly lastVersion: number;
   /** The cluster version that the shard's log has reached. */
   readonly clusterVersion: number;
 
   /**
-   * Runs the read command `bytes[start, end)` against the applied state and appends its result to `out`. Returns
-   * 'needs_time', and writes nothing, when the command reads an item that is live at the applied timestamp but expired at
-   * `nowMs` (the leader's log clock). The caller then has an entry applied whose timestamp is at least `nowMs`, and
-   * repeats the read.
+   * Runs the read command `bytes[start, end)` against the applied state and appends its result to `out`.
+   *
+   * The command may read an item that is still live at the last applied timestamp, but expired at `nowMs` (the leader's
+   * log clock). In that case, this writes nothing and returns 'needs_time'. The caller must then get an entry applied
+   * whose timestamp is at least `nowMs`, and repeat the read.
    */
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /**
@@ -96,8 +106,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
    * Speeds up the next few reads in `bytes`, starting at read number `first`. `ends` holds the end offset of each read,
-   * which is also where the next read starts. Returns the number of the first read that wasn't prefetched. No read may
-   * be paused, and the reads' bytes must never change.
+   * which is also where the next read starts. Returns the number of the first read that wasn't prefetched. Don't call
+   * this while a read is paused. The reads' bytes must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
   /** Whether the last read, or its last slice, took only a few microseconds, judging by its steps. */
@@ -112,11 +122,11 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[];
   /**
-   * Writes one `reap` command for those items, and returns their number. Writes nothing if there are none. The entry's
-   * timestamp must be `nowMs` or later.
+   * Writes one `reap` command for the items that `dueForReap` returns, and returns how many there are. Writes nothing
+   * if there are none. The entry's timestamp must be `nowMs` or later.
    */
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
-  /** A lower bound of when the next item expires (ms, log time); Infinity when no item has an expiry. */
+  /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
   nextDueMs(): number;
 
   /** The state machine itself, as used by write admission to keep the shard within its budget. */
@@ -125,7 +135,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly memoryBytes: number;
   /** The part of `memoryBytes` that is garbage, but still needed by a snapshot or a verification that is being read. */
   readonly pinnedBytes: number;
-  /** The sum of the items' charges. */
+  /** The sum of the items' charges. An item's charge is the bytes that it counts toward the budget. */
   readonly charge: number;
   readonly budget: Budget;
   readonly rules: ShardRules;
@@ -133,11 +143,13 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly ownership: Ownership;
   /** The record of keys that were used together across slots, including expired entries. */
   readonly links: readonly LinkedKeys[];
-  /** Removes and returns the links that reads have recorded, for an `addLinks` command. Null if there are none. */
+  /**
+   * Removes and returns the links that reads have recorded, for an `addLinks` command. Returns null if there are none.
+   */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`. */
   readonly isDroppingStrays: boolean;
-  /** Whether a placement has its slot in this shard. */
+  /** Whether any key placement points to a slot in this shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by placed keys that are never evicted. */
   readonly queueBytes: number;
@@ -160,11 +172,14 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly coldTier: ColdTier | null;
   /** Whether this key in database 0 is on disk. Doesn't count as an access. */
   isCold(key: Uint8Array): boolean;
-  /** Not part of the state. Replaces the evictor, and with it all access statistics. `seed` is for its random choices. */
+  /**
+   * Sets the eviction policy, which isn't part of the state. Replaces the evictor, which discards all access
+   * statistics. `seed` is for the evictor's random choices.
+   */
   setEviction(policy: EvictionPolicy, seed: number): void;
   /**
-   * The `stateHash` after the entry at this index, or null if it isn't among the last 1,000 hashes kept. An entry with
-   * a `mark` always gets a hash.
+   * The `stateHash` after the entry at this index, or null if it isn't among the last 1,000 hashes kept. An entry that
+   * contains a `mark` command always gets a hash.
    */
   hashAt(index: LogIndex): string | null;
   /** All hashes kept up to this index, in the encoding of state-hash.ts. */
@@ -179,22 +194,22 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
   /**
-   * Finds the item that a feed event wrote, unless a later change replaced it. Fills `into`, which is valid until the
-   * state changes. The event must be newer than the last hand-over, because a key from another shard may match an older
-   * event.
+   * Finds the item that a feed event wrote. Returns false if a later change has replaced the item. Fills `into`, which
+   * is valid until the state changes. The event must be newer than the last hand-over, because an item that came from
+   * another shard may have the same hash and version as an older event.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */
   sweep(cursor: number, into: Item, visit: () => void): number;
-  /** Not part of the state. Loading a snapshot removes the sampler. */
+  /** Sets the key sampler, which isn't part of the state. Loading a snapshot removes the sampler. */
   setSampler(sampler: KeySampler | null): void;
   /** Compacts the table by at most `itemsMax` items to release memory. Returns false if there was nothing to do. */
   maintain(itemsMax: number): boolean;
   /**
-   * Empties the table and releases its frozen views, which is necessary because all tables share memory. A snapshot
-   * that is still being read then reports that it is incomplete.
+   * Empties the table and releases its frozen views. This must be done explicitly, because all tables share memory. A
+   * snapshot that is still being read then reports that it is incomplete.
    */
   close(): void;
-  /** `maintain` has begun to compact this table, and has not finished. */
+  /** Whether `maintain` has started compacting the table and hasn't finished. */
   readonly isCompacting: boolean;
 }

@@ -21,7 +21,7 @@ import { EventKind } from './feed/feed-events.js';
 import type { Item, StoredItem } from './table/item.js';
 
 export interface TimeStep<T> {
-  /** A multiple of the step's length, so that the steps of all nodes agree. */
+  /** The start of the step. It is a multiple of the step's length, so that the steps of all nodes line up. */
   readonly atMs: WallMs;
   /** When the first event in this step was counted. */
   readonly firstMs: WallMs;
@@ -58,7 +58,7 @@ class TimeWindows<T> {
     return (kept.at(-1) as TimeStep<T>).counts;
   }
 
-  /** If the clock was set back, drops the steps that are now in the future. */
+  /** Drops the steps that are too old. If the clock was set back, also drops the steps that are now in the future. */
   advance(nowMs: WallMs): void {
     this.nowMs = nowMs;
     const oldestMs = nowMs - (nowMs % this.stepMs) - this.stepCount * this.stepMs;
@@ -72,7 +72,7 @@ class TimeWindows<T> {
 }
 
 const SAMPLES_PER_ROUND = 24;
-/** At most one in `FOLLOWED_ONE_IN_MIN` keys is tracked, and about `FOLLOWED_KEYS` existing keys in total. */
+/** The sampler tracks about `FOLLOWED_KEYS` of the existing keys, but never more than one in `FOLLOWED_ONE_IN_MIN`. */
 const FOLLOWED_ONE_IN_MIN = 16;
 const FOLLOWED_KEYS = 1024;
 
@@ -99,7 +99,7 @@ export class KeySampler {
   onSampledRead: ((use: SampledUse) => void) | null = null;
   /** The uses of each slot since the last `takeSlotUses`. */
   private slotUses = new Map<Slot, number>();
-  /** Takes memory only once a key expires or is evicted. */
+  /** Created when the first tracked key gets an expiry or is evicted, to save memory. */
   private fates: KeyFates | null = null;
   /** One in `oneIn` accesses is sampled. The next sample is taken when `countdown` reaches 0. */
   private oneIn = 1;
@@ -174,12 +174,15 @@ export class KeySampler {
       this.onSampledRead?.(use);
     }
     this.roundUses += weight;
-    // The load has grown since the last round.
+    // Twice as many samples as planned means that the load has grown since the last `advance`, so sample less often.
     if (++this.roundSamples % (2 * SAMPLES_PER_ROUND) === 0) this.oneIn *= 4;
     this.drawNext();
   }
 
-  /** The gaps vary, so that a client with a repeating pattern of commands isn't always sampled at the same command. */
+  /**
+   * Picks the gap to the next sample. The gaps vary, so that a client with a repeating pattern of commands isn't always
+   * sampled at the same command.
+   */
   private drawNext(): void {
     this.random = (Math.imul(this.random, 1664525) + 1013904223) | 0;
     this.countdown = 1 + ((this.random >>> 8) % (2 * this.oneIn - 1));
@@ -220,8 +223,8 @@ export class KeySampler {
   }
 
   /**
-   * Changing the sampling rate discards all tracked keys, so it changes only when the sample is far too large or too
-   * small.
+   * Adapts the share of tracked keys to the item count. A change discards all tracked keys, so it is made only when the
+   * sample is far too large or too small.
    */
   private fitFollowedKeys(items: number): void {
     const oneIn = this.followedMask + 1;
@@ -271,7 +274,7 @@ export interface KeyCounts {
 
 /**
  * The most accessed keys of the last minute, estimated from a sample. Each 10-second step counts a limited number of
- * keys. At that limit, it drops the less frequent half (lossy counting).
+ * keys. When a step reaches that limit, the less frequent half of its keys is dropped (lossy counting).
  */
 class HotKeys {
   private readonly windows = new TimeWindows(HOT_STEP_MS, HOT_STEPS, () => ({
@@ -339,7 +342,7 @@ export function textOfBytes(bytes: Uint8Array): string {
   return String.fromCharCode.apply(null, bytes as unknown as number[]);
 }
 
-/** Among equally frequent keys, keeps the newer ones. */
+/** Returns the more frequent half of the keys. Among equally frequent keys, it keeps the newer ones. */
 function moreFrequentHalf(keys: ReadonlyMap<string, KeyCounts>): Map<string, KeyCounts> {
   return new Map([...keys].sort(([, a], [, b]) => a.samples - b.samples).slice(keys.size / 2));
 }
@@ -481,7 +484,10 @@ function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCo
 }
 
 const SLOTS = 16_384;
-/** The ghost list stores only a byte total for each block of this many evictions. */
+/**
+ * The ghost list (see `KeyFates`) groups evictions into blocks of this many keys, and stores only a byte total per
+ * block.
+ */
 const BLOCK_KEYS = 32;
 const BLOCKS = 512;
 
@@ -495,16 +501,16 @@ export type MissCause =
  * Records the expiry time or the eviction of sampled keys, so that misses can be explained. Keys are identified by
  * hash, in a fixed-size table where a newer key replaces an older one.
  *
- * The evicted keys form a ghost list, which extends the real cache but has no values. The bytes in front of a key are
- * those that were evicted after it and haven't been written since. With that much more memory, the key would still be
- * cached.
+ * The evicted keys form a ghost list, which extends the real cache but has no values. A key's `bytesInFront` is the
+ * total size of the keys that were evicted after it and haven't been written since. With that much more memory, the key
+ * would still be cached.
  */
 class KeyFates {
   private readonly hashes = new Uint32Array(SLOTS);
   private readonly fates = new Uint8Array(SLOTS);
   /** The expiry time, or the number of the block in which the key was evicted. */
   private readonly moments = new Float64Array(SLOTS);
-  /** The TTL in milliseconds, or the evicted bytes. */
+  /** The key's TTL in milliseconds, or its bytes if it was evicted. */
   private readonly amounts = new Float32Array(SLOTS);
   /** Ring buffer with, for each block, the bytes of the keys that haven't been written again. */
   private readonly blockBytes = new Float64Array(BLOCKS);
@@ -563,7 +569,7 @@ class KeyFates {
     this.blockBytes[block % BLOCKS] = (this.blockBytes[block % BLOCKS] as number) + bytes;
   }
 
-  /** Assumes that the key is in the middle of its block. */
+  /** The bytes evicted after a key in this block. Assumes that the key is in the middle of the block. */
   private bytesSince(block: number): number {
     const { newestBlock, blockBytes } = this;
     if (newestBlock - block >= BLOCKS) return Infinity;
@@ -573,7 +579,10 @@ class KeyFates {
   }
 }
 
-/** The low bits of a hash choose the sample, so they are the same for all keys here. */
+/**
+ * Mixes the hash first. Keys are selected for tracking by the low bits of their hashes, so those bits are the same for
+ * all keys here.
+ */
 function slotOf(hash: number): number {
   return Math.imul(hash, 0x9e3779b1) >>> 18;
 }

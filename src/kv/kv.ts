@@ -2,12 +2,12 @@
  * One shard's state machine. `apply` is a pure, total function of (state, entry): it never reads a clock or a random
  * source, and no input makes it throw. A command that can't be decoded returns `malformed` and changes nothing.
  *
- * There are two exceptions, and both stop the node. A `raiseVersion` command or a snapshot with a cluster version that
- * this build doesn't support throws `UnknownVersionError`, and reading a cold item from disk can fail. Any other
- * exception is a bug and halts the replica (docs/decisions/0073-apply-failures.md).
+ * There are two cases in which it does throw, and both stop the node. First, `UnknownVersionError` is thrown if a
+ * `raiseVersion` command or a snapshot has a cluster version that this build doesn't support. Second, reading a cold
+ * item from disk can fail. Any other exception is a bug and halts the replica (docs/decisions/0073-apply-failures.md).
  *
- * `valueBytesMax` and `skippedIn` are the only options that affect `apply` but aren't part of the state. They must
- * always be the same on every replica, because the log is replayed after a restart.
+ * `valueBytesMax` and `skippedIn` are the only options that affect `apply` but aren't part of the state. They must be
+ * the same on every replica. They must also stay the same across restarts, because the log is replayed.
  */
 import {
   assert,
@@ -61,10 +61,10 @@ export function createKv(options: KvOptions): Kv {
   return new ShardKv(options);
 }
 
-/** A larger result buffer is replaced after the entry. */
+/** A result buffer that has grown beyond this size is replaced after the entry. */
 const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 const SHORT_READ_STEPS_MAX = 1000;
-/** Each command in an entry follows its u32 length. */
+/** Each command in an entry is prefixed with its u32 length. */
 const LENGTH_BYTES = 4;
 
 /** An entry that still has requests to run. */
@@ -94,7 +94,9 @@ class ShardKv implements Kv, LocalState {
   private readonly mayPause: boolean;
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
-  /** Reads in the log run on one replica only, so their debt is not part of the state. */
+  /**
+   * The work debt of reads in the log. Each such read runs on only one replica, so this debt isn't part of the state.
+   */
   private readonly readDebt: WorkDebt;
   // For the running read: where its result begins, and the time passed to `readAt` (or 0).
   private readOut = new ByteWriter(1);
@@ -291,7 +293,8 @@ class ShardKv implements Kv, LocalState {
 
   private recordHash(): void {
     const { context } = this.writes;
-    // Hashing a large value after an append is deferred, because it takes a pass over the whole value.
+    // Skip the state hash while a large value's digest is deferred, such as after an append, because computing it takes
+    // a pass over the whole value. An entry with a `mark` always gets a hash.
     if (!this.state.databases.isSummed && !context.isMarked) return;
     context.isMarked = false;
     hashState(this.state, this.digest);
@@ -431,7 +434,7 @@ class ShardKv implements Kv, LocalState {
       if (rule?.eviction === 'never') sum += rule.usage.bytesInMemory;
       else if (database !== undefined && isQueue) sum += state.chargeOfDatabase(database);
     }
-    // A prefix and a database may have keys in common.
+    // Keys may have been counted twice, under both a placed prefix and a placed database.
     return Math.min(sum, state.charge);
   }
 
@@ -501,8 +504,9 @@ class ShardKv implements Kv, LocalState {
   }
 
   /**
-   * With a cold tier, items without an expiry are also chosen, to be moved to disk. If the disk filled up in the
-   * meantime, `evict` would drop such an item, which `volatile` must never do.
+   * With a cold tier, `volatile` is treated as `none`. The evictor then also chooses items without an expiry, in order
+   * to move them to disk. If the disk filled up in the meantime, `evict` would drop such an item, which `volatile` must
+   * never do.
    */
   private get policyInForce(): EvictionPolicy {
     return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
@@ -673,7 +677,10 @@ class ShardKv implements Kv, LocalState {
   }
 }
 
-/** Returns an error for each command that the entry claims to contain, up to the number that could fit in its bytes. */
+/**
+ * Reports the error `malformed` for each command that the entry claims to contain, but for no more commands than could
+ * fit in the entry.
+ */
 function answerMalformed(data: Uint8Array, results: EntryResults): void {
   if (data.length < ENTRY_HEADER_BYTES) return;
   const countMax = Math.floor((data.length - ENTRY_HEADER_BYTES) / LENGTH_BYTES);

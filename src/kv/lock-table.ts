@@ -24,10 +24,13 @@ export function lockOf(hash: number): number {
 export class LockConflict {}
 export const LOCK_CONFLICT = new LockConflict();
 
-/** A reader has weight 1. A writer outweighs all of a shard's readers combined. */
+/**
+ * A writer's weight in the counts of lock holders. A reader has weight 1, so a writer outweighs all of a shard's
+ * readers combined.
+ */
 const WRITER = 1 << 15;
 
-/** Counts the holders of each lock. It doesn't check that they are compatible. */
+/** Counts the holders of each lock. Adding a holder doesn't check for conflicts with existing holders. */
 export class LockTable {
   private readonly holders = new Map<number, number>();
   private wholeShardHolders = 0;
@@ -70,7 +73,10 @@ export class LockTable {
     return blocks((this.holders.get(lock) ?? 0) + this.wholeShardHolders, isRead);
   }
 
-  /** Ignores `own`, the caller's lock set, which must already be in the table. */
+  /**
+   * Whether any lock conflicts with locking the whole shard. Ignores `own`, the caller's lock set, which must already
+   * be in the table.
+   */
   blocksWholeShard(isRead: boolean, own: LockSet | null = null): boolean {
     return blocks(this.allHolders - (own === null ? 0 : weightOf(own)), isRead);
   }

@@ -6,8 +6,8 @@
  *   none --first write before expiry--> open --expires in log time--> expired --next sweep (every 5 s)--> none
  *
  * After a shard recovers from a lost quorum (`recovered` in internal-commands.ts), it rejects all sessions granted
- * before the recovery. This is recorded as session 0, which no client can have, and which lives as long as any rejected
- * session could.
+ * before the recovery. The cutoff time is recorded as session 0, a number that no client can use. Session 0 is kept
+ * until all rejected sessions would have expired.
  *
  * Replies are stored in full. Long replies share a fixed amount of memory. While that memory is full, a write that
  * removes and returns data is rejected before it runs (docs/decisions/0106-kept-replies.md).
@@ -35,13 +35,17 @@ import { Digest } from './table/hashing.js';
 export const SESSIONS_MAX = 16_384;
 /** Maximum number of stored replies across all sessions. */
 export const KEPT_REPLIES_MAX = 131_072;
-/** Node sessions may exceed both limits by this factor, so that SDK clients can never block pops and scripts. */
+/**
+ * Nodes' sessions may exceed the two limits above by this factor. Nodes need sessions for pops and scripts, which SDK
+ * clients must never be able to block.
+ */
 const NODES_FACTOR = 2;
 /** Memory limit for long replies. The last reply admitted may exceed it. */
 export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
 /**
- * A session that holds less than this is still admitted, up to twice the memory limit (four times for a node's
- * session). This keeps inactive sessions from blocking active ones.
+ * While the memory for long replies is full, a session that holds fewer bytes than this may still store more. This
+ * applies until the total reaches twice the memory limit (four times for a node's session). It keeps inactive sessions
+ * from blocking active ones.
  */
 export const SESSION_SHARE_BYTES = 64 * 1024;
 /** While the memory for long replies is full, long replies are dropped once they reach this age. */
@@ -52,13 +56,13 @@ const ALWAYS_KEPT_BYTES_MAX = 128;
 export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session may be granted at most this far ahead of the log's time. */
 const SESSION_AHEAD_MS_MAX = 60_000;
-/** Number of the special session that records which sessions are rejected. */
+/** The number of the special session that records which sessions are rejected after a recovery. */
 const REFUSAL = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
- * Until the next sweep, sessions share this many unused reply slots. A pipelining client fills and empties its window
- * in every round trip, so its arrays would otherwise be reallocated each time.
+ * All sessions together may keep this many unused reply slots until the next sweep. A pipelining client fills and
+ * empties its slots in every round trip, so its arrays would otherwise be reallocated each time.
  */
 const SPARE_PLACES = 8192;
 
@@ -66,7 +70,7 @@ export class Sessions {
   readonly pops = new UnsettledPops();
   /** Bytes of all long replies. */
   longBytes = 0;
-  /** Sum of the digests of all sessions, in two lanes. */
+  /** The sum of all sessions' digests, as two 32-bit lanes (see `Digest`). */
   private sessionsA = 0;
   private sessionsB = 0;
   /** Duplicate writes since the process started. Not part of the state. */
@@ -128,7 +132,7 @@ export class Sessions {
     const session = this.current as Session | null;
     if (refusal !== null || session === null) {
       putError(out, refusal ?? KvError.malformed);
-      // The node's clock may be far from log time, so it uses this timestamp for its next session.
+      // Append a timestamp for the node to use for its next session, since the node's clock may be far from log time.
       if (isOfNode && refusal === KvError.sessionExpired)
         out.u64(Math.max(timestampMs, this.refusedUpToMs + 1));
       return false;
@@ -308,16 +312,24 @@ export class Sessions {
 
 /** Maximum number of replies kept per session and shard. */
 export const SESSION_WINDOW = 1024;
-/** The same for a node's session, which serves all its connections. */
+/** The same limit for a node's session, which serves all of the node's connections. */
 export const NODE_SESSION_WINDOW = 16_384;
-/** A longer reply doesn't fit into its slot. */
+/**
+ * The longest reply that fits into a slot. A longer reply is called a long reply, and is stored in a separate buffer.
+ */
 const SHORT_REPLY_BYTES_MAX = 31;
 
-/** A slot: u8 length | reply, or u8 `LONG` | u32 offset | u32 length | u32 high, u32 low half of the time when it was kept. */
+/**
+ * The size of a reply's slot. A short reply is stored as `u8 length | reply`. A long reply is stored as `u8 LONG | u32
+ * offset | u32 length | u64 time when it was kept`.
+ */
 const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
 const LONG = 255;
 const TWO_32 = 4294967296;
-/** A larger buffer for long replies is freed as soon as most of it is unused. */
+/**
+ * A session may keep this many bytes of buffer for long replies per spare slot. A larger buffer is shrunk as soon as
+ * most of it is unused.
+ */
 const LONG_SPARE_BYTES_PER_PLACE = 128;
 const PLACES_MIN = 4;
 /** Kept instead of a pop's reply when the pop was undone. */
@@ -326,14 +338,18 @@ const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
 const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 
 /**
- * The replies that a shard keeps for one session, sorted by sequence number, starting at the lowest one that the client
- * is still waiting for. They are stored in parallel arrays with a fixed-size slot per reply, so keeping a reply
- * allocates nothing. Long replies are appended to a single buffer. Writes nearly always arrive in sequence order.
+ * The replies that a shard keeps for one session, sorted by sequence number, starting at the lowest sequence number
+ * that the client is still waiting for. They are stored in parallel arrays with a fixed-size slot per reply, so keeping
+ * a reply allocates nothing. Long replies are appended to a single buffer. Writes nearly always arrive in sequence
+ * order.
  *
  * Invariants: there are at most `NODE_SESSION_WINDOW` replies, none is below `lowest`, and `lowest` never decreases.
  */
 class Session implements SessionGrant {
-  /** The client has received the replies to all writes with a lower sequence number. They are never applied again. */
+  /**
+   * The client no longer waits for replies to writes with a sequence number below this value. Those writes are never
+   * applied again.
+   */
   lowest = 0;
   /** Sum of the digests of the session's fields and of its replies, in two lanes. */
   sumA = 0;
@@ -387,7 +403,7 @@ class Session implements SessionGrant {
     if (this.count === 0) this.first = 0;
   }
 
-  /** Frees memory if most slots are unused, and there are more than `placesKept`. */
+  /** Frees memory if most slots are unused and the session has more than `placesKept` slots. */
   shrink(placesKept: number): void {
     const placesMin = Math.max(4 * PLACES_MIN, placesKept);
     let places = this.sequences.length;
@@ -421,7 +437,7 @@ class Session implements SessionGrant {
       (this.isLong(place) ? readU32(this.places, at + 5) : (this.places[at] as number))
     );
   }
-  /** Only valid for a long reply. */
+  /** When the reply in this slot was kept. Only valid for a long reply. */
   keptAtMs(place: number): number {
     const at = place * PLACE_BYTES + 9;
     return readU32(this.places, at) * TWO_32 + readU32(this.places, at + 4);
@@ -433,9 +449,7 @@ class Session implements SessionGrant {
     return this.first;
   }
 
-  /**
-   * Keeps the reply `bytes[start, end)`. There must be none for this sequence yet.
-   */
+  /** Keeps the reply `bytes[start, end)`. The session must not have a reply for this sequence yet. */
   keep(sequence: number, bytes: Uint8Array, start: number, end: number, nowMs: number, digest: Digest): void {
     const length = end - start;
     if (length > SHORT_REPLY_BYTES_MAX && this.longEnd + length > this.long.length) this.moveLong(length);
@@ -537,7 +551,7 @@ class Session implements SessionGrant {
     this.sumB = (this.sumB + sign * digest.b) | 0;
   }
 
-  /** The first slot whose sequence is not below this one. */
+  /** The first slot whose sequence number is at least `sequence`. */
   private firstFrom(sequence: number): number {
     let low = this.first;
     let high = this.first + this.count;

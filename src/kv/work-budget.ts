@@ -16,7 +16,10 @@ export const REQUEST_STEPS_MAX = 100_000_000;
  * collection isn't deterministic.
  */
 export const REQUEST_MEMORY_BYTES_MAX = 256 * 1024 * 1024;
-/** Steps after which a request pauses, so that the node can send heartbeats. Has no effect on results. */
+/**
+ * A request pauses after this many steps, so that the node can send heartbeats. The work between two pauses is called a
+ * slice. Pausing has no effect on results.
+ */
 export const SLICE_STEPS = 200_000;
 /** Bytes that are copied or compared in one step, by code that V8 runs natively. */
 export const BYTES_PER_STEP = 32;
@@ -40,8 +43,8 @@ export class WorkBudget {
   /** Negative once the budget is exceeded. */
   stepsLeft = 0;
   /**
-   * The current slice ends when `stepsLeft` drops below this. Negative only if `stepsLeft` was negative when the slice
-   * began.
+   * The current slice ends when `stepsLeft` drops below this value. The value is negative only if `stepsLeft` was
+   * already negative when the slice began.
    */
   sliceEnd = 0;
   memoryBytesLeft = 0;
@@ -70,7 +73,7 @@ export class WorkBudget {
     return this.memoryBytesMax - this.memoryBytesLeft;
   }
 
-  /** What is left of the slice, for the next request. */
+  /** The steps that are left in the slice, which the next request may use. */
   get sliceStepsLeft(): number {
     return this.stepsLeft - this.sliceEnd + this.spareSliceSteps;
   }
@@ -94,14 +97,17 @@ export class WorkBudget {
   }
 
   /**
-   * Checks that the request can afford work that is charged later, when it is too late to stop.
+   * Checks that the request can afford this many steps, without charging them. Use it before work that is only charged
+   * once it is too late to stop.
    * @throws BudgetExceededError
    */
   ensure(steps: number): void {
     if (this.stepsLeft < steps) throw new BudgetExceededError('steps');
   }
 
-  /** Charges for work that cannot stop halfway. The next `check` reports an overdraft. */
+  /**
+   * Charges for work that can't stop halfway, without throwing. If this exceeds the budget, the next `check` throws.
+   */
   spend(steps: number, memoryBytes = 0): void {
     this.stepsLeft -= steps;
     this.memoryBytesLeft -= memoryBytes;
@@ -142,8 +148,8 @@ export class WorkBudget {
 const FREE_STEPS = 50_000;
 const DEBT_STEPS_MAX = 3 * REQUEST_STEPS_MAX;
 /**
- * The rate at which debt is paid off. It is faster than any CPU, so a client that waits for its replies never hits the
- * limit.
+ * The rate at which debt is paid off. No CPU runs steps this fast, so a client that waits for its replies never hits
+ * the limit.
  */
 const PAID_STEPS_PER_MS = 500_000;
 
@@ -250,7 +256,8 @@ export class EditCosts {
   private lastEditedHash = -1;
   private lastEditedVersion = 0;
   /**
-   * Hashes of the keys that this entry has edited. Versions can't be used for this, because a rollback restores them.
+   * Hashes of the keys that this entry has edited. An item's version doesn't show whether it was edited, because a
+   * rollback restores the old version.
    */
   private readonly editedHashes = new Set<number>();
 

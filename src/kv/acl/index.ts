@@ -19,8 +19,8 @@ export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
 export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
 
 /**
- * Bit flags for how a command uses a key. With `none` it reads only the key's metadata, which any matching pattern
- * allows.
+ * Bit flags for how a command uses a key. With `none`, the command reads only the key's metadata. Any key pattern that
+ * matches the key allows that.
  */
 export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
 
@@ -66,7 +66,10 @@ export class Grant {
     return false;
   }
 
-  /** Whether the grant allows every key that starts with these bytes, and every key that matches them as a pattern. */
+  /**
+   * Whether the grant allows every key that starts with these bytes. If the bytes are a glob pattern, the grant then
+   * also allows every key that matches it.
+   */
   allowsKeysLike(
     uses: number,
     bytes: Uint8Array,

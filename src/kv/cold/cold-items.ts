@@ -12,15 +12,15 @@ import { ColdRecords, NO_ITEMS } from './cold-records.js';
 import { END_OF_HASHES } from './cuckoo-filter.js';
 import { FrozenColdItems } from './frozen-cold-items.js';
 
-/** Records that one `sweep` reads. */
+/** The number of records that one `sweep` reads. */
 const SWEEP_RECORDS = 8;
-/** Records that one call of `dueInTurn` reads. */
+/** The number of records that one call of `dueInTurn` reads. */
 const TURN_RECORDS = 256;
 const NO_HASH = -1;
 
 /**
- * Items from different shards may have the same version. Their order must not depend on which item a replica stored
- * first.
+ * The order of the items within a record. Items from different shards may have the same version, and their order must
+ * not depend on which item a replica stored first.
  */
 function inRecordOrder(a: Item, b: Item): number {
   return (
@@ -37,7 +37,7 @@ export class ColdItems {
   expiringCount = 0;
   /** The sum of the expiries in whole seconds. */
   expirySeconds = 0;
-  /** The two lanes of the sum of all items' digests. */
+  /** The sum of all items' digests, as two 32-bit lanes (see `Digest`). */
   sumA = 0;
   sumB = 0;
 
@@ -48,7 +48,7 @@ export class ColdItems {
   /** Caches the last record read, because a command may look up its key several times. */
   private lastHash = NO_HASH;
   private lastItems = NO_ITEMS;
-  /** The hashes that `sweep` visits next, in descending order, and the cursor that they belong to. */
+  /** The hashes that `sweep` visits next, in descending order, and the cursor for which they were listed. */
   private sweepHashes: number[] = [];
   private sweepCursor = NO_HASH;
   /** The hash at which `dueInTurn` continues. */
@@ -170,7 +170,7 @@ export class ColdItems {
     this.digest.forget();
   }
 
-  /** The items are deleted as soon as no view needs them. Afterwards only `cutOffViews` may be called. */
+  /** Deletes the items as soon as no frozen view needs them. Afterward, only `cutOffViews` may be called. */
   retire(): void {
     this.isRetired = true;
     if (!this.isFrozen) this.records.drop();

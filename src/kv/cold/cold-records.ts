@@ -7,8 +7,8 @@
  *   id >= 2^32:      a long value
  *
  * Long values are stored separately, so that scans and evictions don't read them. Each write of a record gets a new
- * stamp, which is also kept in the filter, because a corrupt store may return an older record with the same id and a
- * valid CRC.
+ * 16-bit stamp, which is also kept in the filter. Comparing the two stamps detects a corrupt store that returns an
+ * older record with the same id and a valid CRC.
  *
  * This data never outlives the process, so the format doesn't have to stay compatible.
  */

@@ -9,7 +9,7 @@
 import type { Counter } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
 
-/** A power of two. */
+/** The size of `ColdTier.seen`. It must be a power of two. */
 const SEEN_SLOTS = 1024;
 /** The maximum number of keys in one `promote` command. */
 export const PROMOTE_COUNT_MAX = 256;
@@ -27,7 +27,7 @@ export class ColdTier {
 
   constructor(
     readonly deps: ColdTierDeps,
-    /** Only lookups by read commands count as uses. */
+    /** Whether a read command is running. Only lookups by read commands count as uses. */
     private readonly state: { readonly isReading: boolean },
   ) {}
 

@@ -10,8 +10,9 @@
  *   full page is split.
  * - The filter can list its hashes in order, which scans need.
  *
- * With each hash, the filter stores the record's stamp and the second in which the record's first item expires. The
- * layout isn't part of the replicated state, so replicas may divide the same hashes into different pages.
+ * With each hash, the filter stores the record's stamp (see cold-records.ts) and the second in which the record's first
+ * item expires. The layout isn't part of the replicated state, so replicas may divide the same hashes into different
+ * pages.
  */
 
 /** The exclusive upper bound for hashes. */
@@ -22,7 +23,7 @@ export const STAMP_MAX = 0xffff;
 const BUCKET_BITS = 8;
 const BUCKET_SLOTS = 4;
 const PAGE_SLOTS = BUCKET_SLOTS << BUCKET_BITS;
-/** With this many moves a page fills to about 95 %. */
+/** The maximum number of hashes that one insert moves to their alternate bucket. This lets a page fill to about 95%. */
 const KICKS_MAX = 128;
 /** Two adjacent pages are merged when they hold at most this many hashes in total. */
 const MERGE_COUNT_MAX = PAGE_SLOTS / 2;
@@ -31,31 +32,31 @@ const SECONDS_MAX = 2 ** 32 - 1;
 interface Entry {
   hash: number;
   stamp: number;
-  /** 0 means never. */
+  /** When the record's first item expires, in seconds since the epoch. 0 means never. */
   dueSeconds: number;
 }
 
 class FilterPage {
   count = 0;
   readonly hashes = new Uint32Array(PAGE_SLOTS);
-  /** 0 for a free slot. */
+  /** The stamp in each slot, or 0 if the slot is free. */
   readonly stamps = new Uint16Array(PAGE_SLOTS);
   /** Null until one of the page's records has an expiry. */
   dueSeconds: Uint32Array | null = null;
-  /** No record of the page is due before this. */
+  /** A lower bound for the `dueSeconds` of the page's records. */
   leastSeconds = Infinity;
 
   constructor(readonly firstHash: number) {}
 
-  /** -1 if the hash is absent. */
+  /** The slot that holds this hash, or -1 if the hash is absent. */
   slotOf(hash: number): number {
     const slot = this.slotIn(firstBucket(hash), hash);
     return slot >= 0 ? slot : this.slotIn(secondBucket(hash), hash);
   }
 
   /**
-   * Adds a hash that isn't in the page yet. Returns false if the page is full, and leaves the entry that got no slot in
-   * `entry`.
+   * Adds a hash that isn't in the page yet. Returns false if the page is full. `entry` then holds the entry that was
+   * left without a slot, which may be a different one.
    */
   add(entry: Entry): boolean {
     let bucket = firstBucket(entry.hash);
@@ -92,7 +93,7 @@ class FilterPage {
     return entries;
   }
 
-  /** Appends due hashes to `into` until it has `countMax`, and makes `leastSeconds` exact. */
+  /** Appends the hashes of due records to `into`, until it holds `countMax` hashes. Also recomputes `leastSeconds`. */
   findDue(nowSeconds: number, countMax: number, into: number[]): void {
     this.leastSeconds = Infinity;
     for (let slot = 0; slot < PAGE_SLOTS; slot++) {
@@ -141,7 +142,7 @@ export class CuckooFilter {
     return bytes;
   }
 
-  /** 0 if the hash is absent. */
+  /** The stamp of the record with this hash, or 0 if there is no such record. */
   stampOf(hash: number): number {
     const page = this.pageAt(this.indexOf(hash));
     const slot = page.slotOf(hash);
@@ -183,7 +184,7 @@ export class CuckooFilter {
     return Uint32Array.from(found).sort();
   }
 
-  /** No record is due before this, in milliseconds; Infinity when none expires. */
+  /** A lower bound for the next expiry, in milliseconds since the epoch. Infinity if no record has an expiry. */
   get nextDueMs(): number {
     return this.leastSeconds * 1000;
   }

@@ -15,7 +15,7 @@ export class FrozenColdItems implements FrozenItems {
   private isOver = false;
   /** The original contents of the records that have changed. An empty record means that the record didn't exist. */
   private saved: ColdRecords | null = null;
-  /** The records for all lower hashes have been read. */
+  /** The records of all hashes below this value have been read. */
   private cursor = 0;
   /** The hashes to read next, descending, and the end of their range. */
   private hashes: number[] = [];

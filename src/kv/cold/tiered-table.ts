@@ -193,7 +193,7 @@ export class TieredTable implements Table {
     visitColdBefore(END_OF_HASHES, 0);
   }
 
-  /** Visits items in memory only: evictors use this. */
+  /** Visits only the items in memory, which is what evictors need. */
   sweep(cursor: number, into: Item, visit: () => void): number {
     return this.hot.sweep(cursor, into, visit);
   }

@@ -21,7 +21,7 @@ export class EncodedArguments implements Arguments {
   private ends = new Int32Array(8);
 
   /**
-   * Reads the arguments in `bytes[from, to)`, each after its u32 length.
+   * Reads the arguments in `bytes[from, to)`, each of which is prefixed with its u32 length.
    * @throws ShortBytesError
    */
   read(bytes: Uint8Array, from: number, to: number): this {
@@ -40,7 +40,8 @@ export class EncodedArguments implements Arguments {
     return this;
   }
 
-  // An argument past the end is empty. Stale positions from earlier commands would differ between replicas.
+  // An argument past the end is treated as empty. Otherwise its position would be left over from an earlier command,
+  // and would differ between replicas.
 
   start(index: number): number {
     return index > 0 && index < this.count
@@ -96,7 +97,7 @@ export function reject(text: string): never {
 const STAR = 42;
 /** Text is converted in pieces, because the number of arguments in a function call is limited. */
 const TEXT_PIECE_BYTES = 4096;
-/** Matching one key of 64 KiB against a longer pattern would take too long for one step. */
+/** The longest glob pattern. Matching a 64 KiB key against a longer pattern would block the event loop for too long. */
 export const PATTERN_BYTES_MAX = 1024;
 
 export function lengthOf(args: Arguments, index: number): number {
@@ -165,9 +166,9 @@ export function patternAt(args: Arguments, index: number): Uint8Array | null {
 
 const ZERO = 0x30;
 const MINUS = 0x2d;
-/** 10 ** 15 is below 2 ** 53. */
+/** Any integer with this many digits fits exactly in a number, because 10 ** 15 is below 2 ** 53. */
 const NUMBER_DIGITS_MAX = 15;
-/** The longest is -9223372036854775808. */
+/** The length of the longest 64-bit integer, -9223372036854775808. */
 export const INT64_TEXT_BYTES_MAX = 20;
 export const INT64_MIN = -(2n ** 63n);
 export const INT64_MAX = 2n ** 63n - 1n;
@@ -190,7 +191,10 @@ export function parseInteger(bytes: Uint8Array, start: number, end: number): num
   return Number(parseInt64(bytes, start, end) ?? NaN);
 }
 
-/** Parses `bytes[start, end)`. Returns a number for up to 15 digits, and null if the bytes are not a 64-bit integer. */
+/**
+ * Parses `bytes[start, end)` as a 64-bit integer. Returns a number for up to 15 digits, a bigint for more, and null if
+ * the bytes aren't such an integer.
+ */
 export function parseInt64(bytes: Uint8Array, start: number, end: number): number | bigint | null {
   const negative = bytes[start] === MINUS && end > start;
   const digitsAt = negative ? start + 1 : start;
@@ -208,7 +212,7 @@ export function parseInt64(bytes: Uint8Array, start: number, end: number): numbe
   return value >= INT64_MIN && value <= INT64_MAX ? value : null;
 }
 
-/** Returns -1 if a byte is not a digit, and 0 for no bytes. */
+/** Parses decimal digits. Returns -1 if a byte isn't a digit, and 0 for an empty range. */
 export function parseDigits(bytes: Uint8Array, start: number, end: number): number {
   let value = 0;
   for (let i = start; i < end; i++) {

@@ -3,9 +3,8 @@
  *
  *   u8 op | u8 flags | u8 database | u8 route tag | [session fields] | operands
  *
- * Encoders write database 0 and no route tag; see `putDatabase` and `putRouteTag`.
- * Numbers are big-endian, `key` is u16 length + bytes, and `value` is
- * u32 length + bytes. Operands by op:
+ * The encoders write database 0 and no route tag. Use `putDatabase` and `putRouteTag` to set these fields afterward.
+ * Numbers are big-endian, `key` is u16 length + bytes, and `value` is u32 length + bytes. Operands by op:
  *
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
  *   transaction, readTransaction:
@@ -16,16 +15,16 @@
  *   changes:            feed/changes-encoding.ts
  *   routeStatus:        nothing
  *
- * Internal commands, which only a leader proposes (requests/internal-commands.ts):
+ * Internal commands, which never come from clients (requests/internal-commands.ts):
  *
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
  *   setOwnership, seal, receive, dropStrays, and the read readBatch: hand-over-encoding.ts
- *   addLinks: base/linked-keys.ts
+ *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
- * Between a node and a shard, about the node's session (requests/pops.ts):
+ * Commands that manage a node's session in a shard (requests/pops.ts):
  *
  *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
@@ -38,8 +37,8 @@ import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
 /**
- * These numbers are stored on disk, so never reuse one. Reads are below 64, writes start at 64, and internal commands
- * start at 192.
+ * The request types. These numbers are stored on disk, so never reuse one. Reads are below 64, writes start at 64, and
+ * internal commands start at 192.
  */
 export const Op = {
   /** A read-only command from the registry. */
@@ -48,11 +47,11 @@ export const Op = {
   readTransaction: 25,
   /** Like `eval`, but for a read-only script. */
   evalRead: 26,
-  /** bytes: change feed events. Never written to the log. */
+  /** Returns change feed events as bytes. Never written to the log. */
   changes: 27,
-  /** bytes: the next keys of a hand-over. Never written to the log. */
+  /** Returns the next keys of a hand-over as bytes. Never written to the log. */
   readBatch: 28,
-  /** bytes: see requests/route-status.ts. */
+  /** See requests/route-status.ts. */
   routeStatus: 29,
   /** For the next three ops, see transaction-encoding.ts. */
   readPart: 30,
@@ -60,30 +59,30 @@ export const Op = {
   readWithGuests: 32,
   /** A command from the registry that may write. */
   call: 64,
-  /** nil if a watched key has changed, else an array with the result of each command. */
+  /** Returns nil if a watched key has changed, and otherwise an array with the result of each command. */
   transaction: 78,
-  /** reply: what the script returned, or why it failed. A script that fails changes nothing. */
+  /** Returns the script's reply, or why it failed. A script that fails changes nothing. */
   eval: 79,
   /** See transaction-encoding.ts. */
   withGuests: 80,
-  /** int: 1 if the script is now stored, 0 if the script table is full or the script's text is missing. */
+  /** Returns 1 if the script is now stored, or 0 if the script table is full or the script's text is missing. */
   storeScript: 92,
-  /** int: items dropped. */
+  /** Returns the number of items removed. */
   reap: 192,
-  /** int: items dropped. */
+  /** Returns the number of items removed. */
   evict: 194,
-  /** int: the version of the current budget. */
+  /** Returns the version of the current budget. */
   setBudget: 195,
-  /** int: the index of the entry. */
+  /** Returns the entry's log index. */
   mark: 200,
-  /** int: the shard's cluster version. */
+  /** Returns the shard's cluster version. */
   raiseVersion: 202,
-  /** int: the index of the entry. */
+  /** Returns the entry's log index. */
   recovered: 204,
-  /** int: the version of the current rules. */
+  /** Returns the version of the current rules. */
   setRules: 206,
   scanForRules: 207,
-  /** int: items dropped. */
+  /** Returns the number of items removed. */
   evictForRules: 208,
   /** For the next five ops, see transaction-encoding.ts. */
   prepare: 210,
@@ -91,13 +90,13 @@ export const Op = {
   finish: 212,
   resolveTransaction: 213,
   forget: 214,
-  /** int: the version of the current mode. */
+  /** Returns the version of the current mode. */
   setReadOnly: 220,
-  /** int: items dropped. */
+  /** Returns the number of items removed, not counting those that moved to disk. */
   demote: 230,
-  /** int: items moved back into memory. */
+  /** Returns the number of items moved back into memory. */
   promote: 231,
-  /** OK. The shard's next versions are above the given one. */
+  /** Makes the shard assign versions above the given version from now on. Returns OK. */
   skipVersions: 232,
   /** For the next four ops, see hand-over-encoding.ts. */
   setOwnership: 240,
@@ -105,17 +104,17 @@ export const Op = {
   receive: 242,
   dropStrays: 243,
   /**
-   * The stored reply to the write with the same session and sequence. If there is none, stores and returns the error
-   * `notApplied`.
+   * Returns the stored reply to the write with the same session and sequence. If there is no such reply, stores and
+   * returns the error `notApplied`.
    */
   resolve: 244,
-  /** int: pops settled. */
+  /** Returns the number of pops settled. */
   settle: 245,
-  /** int: pops undone. */
+  /** Returns the number of pops undone. */
   putBack: 246,
-  /** int: pops undone. */
+  /** Returns the number of pops undone. */
   redeliver: 247,
-  /** OK. Records keys that a read has used together. */
+  /** Records keys that a read has used together. Returns OK. */
   addLinks: 252,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
@@ -166,7 +165,7 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
 const ROUTE_TAG_AT = 3;
-/** A new shard's route tag. A shard never returns to this tag. */
+/** A new shard's route tag. Once the shard's tag has changed, it never gets this value again. */
 export const FIRST_ROUTE_TAG = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
@@ -188,7 +187,10 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
   return bytes[commandStart + DATABASE_AT] as number;
 }
 
-/** A request with a tag other than 0 gets STALE_MAP unless its shard has that tag (docs/decisions/0111-rerouting.md). */
+/**
+ * Sets the request's route tag. The request fails with STALE_MAP if its shard has a different tag. Tag 0 skips this
+ * check (docs/decisions/0111-rerouting.md).
+ */
 export function putRouteTag(bytes: Uint8Array, commandStart: number, tag: number): void {
   bytes[commandStart + ROUTE_TAG_AT] = tag;
 }
@@ -297,8 +299,8 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 export const SESSION_FIELDS_BYTES = 36;
 
 /**
- * All three fields together identify a session. It expires `lifetimeMs` after `grantedMs`, measured in the shard's log
- * time.
+ * All three fields together identify a session. The session expires `lifetimeMs` after `grantedMs`, measured in the
+ * shard's log time.
  */
 export interface SessionGrant {
   /** A safe integer; never 0. */
@@ -311,7 +313,10 @@ export interface SessionGrant {
 export interface SessionFields extends SessionGrant {
   /** The write's number within the session, starting at 1. */
   readonly sequence: number;
-  /** The client no longer waits for this shard's replies to lower sequences. At most `sequence`. */
+  /**
+   * The client no longer waits for this shard's replies to writes with a sequence below this value. It is at most
+   * `sequence`.
+   */
   readonly lowestUnanswered: number;
 }
 
@@ -387,12 +392,16 @@ const WATCHED_FIXED_BYTES = 9;
 /** Each nested command is prefixed with its u32 length. */
 export const NESTED_LENGTH_BYTES = 4;
 /**
- * The first watched key may be an empty key in this pseudo-database. Its version field then holds a writer token, which
- * is compared with the writer of a read-only shard (docs/decisions/0057-read-only-cluster.md).
+ * A pseudo-database for passing a writer token in a transaction. The token is sent as the version of the first watched
+ * key, which is an empty key in this database. A read-only shard accepts the transaction only if the token is that of
+ * its permitted writer (docs/decisions/0057-read-only-cluster.md).
  */
 export const WRITER_DATABASE = 255;
 
-/** The API listeners reject longer transactions, which would block all other shards on the replicas' nodes. */
+/**
+ * The API listeners reject transactions with more commands, because they would block all other shards on the replicas'
+ * nodes.
+ */
 export const TRANSACTION_COMMANDS_MAX = 10_000;
 
 /** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */
@@ -415,7 +424,10 @@ export function putWatchedKey(
   putKey(w, key, start, end);
 }
 
-/** Counts as a watched key, and must be the first. */
+/**
+ * Appends a writer token (see `WRITER_DATABASE`). It counts as a watched key, and must come before all other watched
+ * keys.
+ */
 export function putWriter(w: ByteWriter, writer: number): void {
   putWatchedKey(w, WRITER_DATABASE, writer, EMPTY_BYTES);
 }
@@ -548,8 +560,8 @@ const COORDINATOR_OPS: readonly number[] = [
 ];
 
 /**
- * Whether the coordinator sends this op during a hand-over. Clients can't send these ops, so they also run while client
- * requests are rejected.
+ * Whether the coordinator sends this op during a hand-over. Clients can't send these ops, so they are accepted even
+ * while a restore blocks client requests.
  */
 export function isCoordinatorOp(op: number): boolean {
   return COORDINATOR_OPS.includes(op);

@@ -1,18 +1,24 @@
 /**
- * The commands between the coordinator and the shards during a hand-over, and their results (docs/decisions/0110-hand-over.md).
+ * The commands that the coordinator sends to shards during a hand-over, and their results
+ * (docs/decisions/0110-hand-over.md).
  *
- *   setOwnership:  ownership (base/ownership.ts)             result: array [int epoch, int isDropping, int unsettled pops]
- *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax   result: bytes batch, or nil if this replica can't continue the copy
- *   seal:          u64 epoch | u8 maySeparate                  result: int `Receipt`
+ *   setOwnership:  ownership (base/ownership.ts)
+ *                  result: array [int epoch, int isDropping, int unsettledCount, int hasSameKeys] (`OwnershipStatus`)
+ *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax
+ *                  result: a batch as bytes, or nil if this replica can't continue the copy
+ *   seal:          u64 epoch | u8 maySeparate
+ *                  result: int `Receipt`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
- *                                                             result: int `Receipt`, or after the last one bytes tally
- *   dropStrays:    nothing                                    result: int 1 if more are left
+ *                  result: int `Receipt`, or a tally as bytes once the last `receive` has been applied
+ *   dropStrays:    nothing
+ *                  result: int 1 if more strays (keys that the shard stores but doesn't own) are left
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
  *   summary:  u64 lastVersion | u64 timestampMs | tally | links (base/linked-keys.ts)
  *   tally:    u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
- *   edit:     u8 length below `Edit.insert` | the tree's record; or u8 `Edit` | its operands
+ *   edit:     u8 `Edit` | its operands
+ *             or, to insert a short record: u8 length (below `Edit.insert`) | the tree's record
  */
 import {
   ByteReader,
@@ -30,7 +36,7 @@ import { Tag } from './result.js';
 /** Counts the keys that move to another shard. */
 export class Tally {
   readonly keys: number[] = new Array<number>(DATABASE_COUNT).fill(0);
-  /** Modulo 2^32. Used to detect a copy that missed a change. */
+  /** The sum of the keys' versions, modulo 2^32. Used to detect a copy that missed a change. */
   versionSum = 0;
 
   get keyCount(): number {
@@ -71,8 +77,9 @@ export class Tally {
 }
 
 /**
- * When sent by a source, this is its state at the time it was sealed. When sent to a shard, it holds the version and
- * timestamp that the shard must continue above, and the tally of the keys that the shard gives up.
+ * The totals at the end of a copy. A summary that comes from a source describes the source when it was sealed. In a
+ * summary that is sent to a shard, `lastVersion` and `timestampMs` are lower bounds for the shard's future versions and
+ * time, and `tally` counts the keys that the shard gives up.
  */
 export interface Summary {
   readonly lastVersion: number;
@@ -104,9 +111,11 @@ export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3 } as co
 export const RECORD_LENGTH_BYTES = 4;
 
 /**
- * Edits apply at a position, which an insert advances.
+ * The edits of a large collection's tree. Each edit applies at the current position. `seek` sets that position, and
+ * `insert` advances it.
  *
- *   insert: u32 length | record      seek: u8 tree | u32 rank      remove: u32 count      check: u32 count | u32 sumA | u32 sumB
+ *   insert: u32 length | record      seek: u8 tree | u32 rank      remove: u32 count
+ *   check: u32 count | u32 sumA | u32 sumB
  */
 export const Edit = { insert: 252, seek: 253, remove: 254, check: 255 } as const;
 
@@ -135,7 +144,7 @@ export function encodeSetOwnership(w: ByteWriter, ownership: Ownership): void {
 export interface OwnershipStatus {
   /** The current epoch. */
   readonly epoch: MapVersion;
-  /** Whether the shard still has strays to drop. */
+  /** Whether the shard still has to drop strays, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
   /** The number of sessions with unsettled pops, plus the number of unfinished cross-shard transactions. */
   readonly unsettledCount: number;
@@ -176,10 +185,10 @@ export const BATCH_RATIO_MAX = 0xffff;
 export interface Batch {
   readonly token: number;
   readonly state: number;
-  /** The part of `records` that is sent for the first time. */
+  /** The bytes in `records`, and the number of keys, that are sent for the first time. */
   readonly copiedBytes: number;
   readonly copiedKeys: number;
-  /** How much of the shard has been visited, from 0 to 1. */
+  /** The fraction of the shard that the copy has visited, from 0 to 1. */
   readonly ratio: number;
   /** Null unless the state is `complete`. */
   readonly summary: Summary | null;
@@ -205,9 +214,9 @@ export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false
 }
 
 /**
- * The caller appends the records.
+ * Starts a `receive` command. The caller appends the records.
  *
- * @param number The command's position, starting at 0, among those sent to this shard in this attempt.
+ * @param number The command's position among the `receive` commands sent to this shard in this attempt, from 0.
  * @param last If not null, this is the last command, which seals the shard.
  */
 export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, last: Summary | null): void {
@@ -225,7 +234,10 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
  */
 export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
 
-/** Reads the result of `seal` or `receive`: a `Receipt`, the shard's strays after the last `receive`, or null for a failure. */
+/**
+ * Reads the result of `seal` or `receive`. Returns a `Receipt`, or null if the command failed. For the last `receive`,
+ * returns the tally of the keys that the shard has received.
+ */
 export function readReceipt(result: Uint8Array): number | Tally | null {
   const r = new ByteReader(result);
   const tag = r.u8();

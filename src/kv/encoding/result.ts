@@ -1,10 +1,12 @@
 /**
- * The encoding of results, which is used from the state machine up to the client's connection, and between nodes.
+ * The encoding of command results. Results keep this form from the state machine to the client's connection, including
+ * between nodes.
  *
  *   u8 tag, then:
  *     ok, nil, nullArray: nothing             int: i64                bytes: u32 length + bytes
  *     array, set: u32 count | result…         map: u32 count | (result key | result value)…
- *     pairs: as a map; an array of pairs in RESP3, and flat in RESP2    table: as a map; an array of pairs in RESP2
+ *     pairs: like map. Clients get an array of pairs in RESP3, and a flat array in RESP2.
+ *     table: like map. Clients get a map in RESP3, and an array of pairs in RESP2.
  *     text: u8 length + ASCII, a status such as `string`              double: u8 length + ASCII, as Redis prints it
  *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
@@ -12,9 +14,9 @@
  *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
  *     unsettled: the result of a pop that its node has to settle. The gateway removes this tag.
  *
- * `error` comes from the state machine: the command was applied and rejected. `failed` comes from the cluster: the command was
- * not applied, or its outcome is unknown. `messages` is what a script published. Every replica runs the script, and a message
- * must be sent once, so the client's node publishes it when it gets the result.
+ * `error` comes from the state machine: the command was applied and rejected. `failed` comes from the cluster: the
+ * command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica runs the
+ * script, but each message must be sent only once, so the client's node publishes the messages when it gets the result.
  */
 import {
   copyBytes,
@@ -48,7 +50,7 @@ export const Tag = {
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
 
-/** Numbers are sent on the wire, and must never be reused. */
+/** The state machine's errors. These numbers are sent on the wire, and must never be reused. */
 export const KvError = {
   notInteger: 1,
   overflow: 2,
@@ -63,7 +65,7 @@ export const KvError = {
   infinite: 8,
   /** The session has expired, or isn't allowed to start. Not applied. */
   sessionExpired: 9,
-  /** There are too many sessions, or too many replies kept for this one. Not applied. */
+  /** There are too many sessions, or too many replies are kept for this session. Not applied. */
   sessionsFull: 10,
   /** The client reported that it no longer waits for this write. It's no longer known whether the write was applied. */
   sequenceAnswered: 11,
@@ -71,7 +73,10 @@ export const KvError = {
   replyNotKept: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
   notServedYet: 13,
-  /** A transaction's combined results are too large. A write transaction was still applied; a read wasn't run. */
+  /**
+   * A transaction's combined results are too large. A command with this result was still applied if it is a write, but
+   * may not have run if it is a read.
+   */
   transactionTooLarge: 14,
   /** The value would grow beyond the limit. */
   stringTooLong: 17,
@@ -88,7 +93,7 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The request exceeded its memory budget. Not applied. */
   tooMuchMemory: 26,
-  /** The request exceeded a budget that was reduced because of earlier requests (kv/work-budget.ts). Not applied. */
+  /** The request exceeded its work budget, which earlier requests had reduced (kv/work-budget.ts). Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,
@@ -98,7 +103,7 @@ export const KvError = {
   prefixFull: 30,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
-  /** Applying the request threw, and an operator turned it into this error (`quorate shard skip`). Not applied. */
+  /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */
   skipped: 58,
   /** The write removes and returns data, and there is no space to store its reply. Not applied. */
   repliesFull: 65,

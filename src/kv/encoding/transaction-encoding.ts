@@ -13,8 +13,9 @@
  *   part:   (u32 length | request)…                 calls, scripts and transactions without flags, up to the end
  *   stamp:  u64 version | u64 untilMs | u8 isWholeShard | u32 lock…
  *
- * The result of a part is an array with the result of each request. If one is an error, or is the nil of a transaction whose watched
- * key has changed, then that alone is the result, and the part has no effect.
+ * A part is the share of the transaction that one shard runs. Its result is an array with the result of each request. A
+ * request fails if it returns an error, or if it is a transaction that returns nil because a watched key has changed.
+ * The part then has no effect, and its result is just that error or nil.
  */
 import {
   readU32,
@@ -34,10 +35,12 @@ import {
 } from './command-encoding.js';
 
 export interface TransactionId {
-  /** Chosen at random by each process. */
+  /**
+   * The id of the process that runs the transaction, which is called its driver. Each process picks its id at random.
+   */
   readonly driver: number;
   /**
-   * Increases with each attempt. It starts at the current time in microseconds, so different drivers have similar
+   * Increases with each attempt. It is based on the current time in microseconds, so different drivers have similar
    * sequences.
    */
   readonly sequence: number;
@@ -48,7 +51,7 @@ export const PartFlag = {
   read: 1,
   /** The leader holds the request while its keys are locked, instead of rejecting it. */
   waits: 2,
-  /** The transaction has locked the keys in an earlier round. */
+  /** The transaction has already locked the keys with an earlier `prepare`. */
   holdsLocks: 4,
   /** The part stores elements popped from a queue, so it may exceed memory limits, like LMOVE. */
   drains: 8,
@@ -58,7 +61,10 @@ export interface PartHead {
   readonly id: TransactionId;
   /** `PartFlag`s. */
   readonly flags: number;
-  /** The version of the driver's map. A shard that is missing from a map of this version or later has been retired. */
+  /**
+   * The version of the driver's shard map. If a participant is missing from a map of this version or later, it has been
+   * retired.
+   */
   readonly mapVersion: MapVersion;
 }
 
@@ -90,8 +96,8 @@ export function readPartHead(reader: ByteReader): PartHead {
 }
 
 /**
- * Call `appendCommand` next for each request. The result is the part's result, the error `locked`, or an int if the
- * driver should retry.
+ * Starts a `prepare`. Call `appendCommand` next for each request. The result is the part's result, the error `locked`,
+ * or an int if the driver should retry.
  */
 export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void {
   beginCommand(w, Op.prepare);
@@ -100,9 +106,11 @@ export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void
 }
 
 /**
- * Call `appendCommand` next for each request. If there are no requests, the home shard commits the part that it has
- * prepared. The result is the part's result, or the home shard's floor as an int if the transaction was aborted. Only
- * an array result means that the transaction committed.
+ * Starts a `decide`, which commits the transaction in its home shard. Call `appendCommand` next for each request. If
+ * there are no requests, the home shard commits the part that it has prepared.
+ *
+ * Only an array result means that the transaction committed. If the transaction had already been aborted, the result is
+ * an int, the home shard's `ShardTransactions.floor`. Otherwise it is the part's result.
  */
 export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
   beginCommand(w, Op.decide);
@@ -141,8 +149,9 @@ export function encodeForget(w: ByteWriter, ids: readonly TransactionId[]): void
 }
 
 /**
- * `request` follows. The result is `array(2) [its result, bytes]`, where the bytes are a part that writes the changed guests.
- * @param guests A part of `import-key` calls.
+ * Starts a request that also uses guests, which are copies of keys from other shards. The caller appends the request.
+ * The result is `array(2) [the request's result, bytes]`, where the bytes are a part that writes the changed guests.
+ * @param guests A part that consists of `import-key` calls.
  */
 export function beginWithGuests(
   w: ByteWriter,
@@ -165,7 +174,7 @@ export function partFlagsOf(bytes: Uint8Array, start: number, end: number): numb
   return at < end ? (bytes[at] as number) : 0;
 }
 
-/** The `TransactionId.driver` of a `prepare`, without checking it. */
+/** Reads the `TransactionId.driver` of a `prepare`, without validating the request. */
 export function driverOf(prepare: Uint8Array): number {
   const at = operandsAt(prepare, 0);
   return readU32(prepare, at) * 2 ** 32 + readU32(prepare, at + 4);

@@ -5,17 +5,23 @@
 import type { StoredItem } from '../table/item.js';
 
 export interface Budget {
-  /** The version of the share in the meta group's state that this budget came from. 0 before the first budget. */
+  /**
+   * The version of the shard's memory share in the meta group, from which this budget was taken. 0 before the first
+   * budget.
+   */
   readonly version: number;
   /** The limit for the sum of the items' charges. 0 means no limit. */
   readonly bytesMax: number;
-  /** 0: no limit. */
+  /** The limit for the number of items in memory. 0 means no limit. */
   readonly itemsMax: number;
 }
 
 export const NO_BUDGET: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
 
-/** Accounts for the item's header, its index entry and its share of garbage. */
+/**
+ * The bytes charged for an item in addition to its key and value. They cover its header, its index entry and its share
+ * of garbage.
+ */
 export const ITEM_CHARGE_BYTES = 16;
 
 /** The memory that a cold item still uses: its slot in the filter (cold/cuckoo-filter.ts). */
@@ -34,14 +40,15 @@ const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EXCESS_SHARE = 1 / 16;
 
 /**
- * The charge at which the shard itself rejects commands that copy values. The leader evicts items earlier, so the
- * budget normally isn't exceeded at all. This limit affects command results, so it must never change.
+ * The total charge at which the state machine itself rejects commands that copy values. The leader evicts items before
+ * this point, so the budget normally isn't exceeded at all. This limit affects command results, so it must never
+ * change.
  */
 export function chargeLimit({ bytesMax }: Budget): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(SHARD_BYTES_MAX, bytesMax * (1 + EXCESS_SHARE));
 }
 
-/** The corresponding limit for the number of items in memory, if the budget limits that number. */
+/** Like `chargeLimit`, for the number of items in memory. It applies only if the budget has an `itemsMax`. */
 export function itemsLimit({ itemsMax }: Budget): number {
   return itemsMax * (1 + EXCESS_SHARE);
 }

@@ -34,7 +34,10 @@ export interface Evictor {
    * expected to evict these items: they are not chosen again soon.
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
-  /** Access stats for the other replicas, at most `countMax` words (`AccessStats`); empty while there are none. */
+  /**
+   * Returns access stats for the other replicas, as at most `countMax` words (`AccessStats`). The result is empty if
+   * there are no stats yet.
+   */
   takeAccessStats(countMax: number): Uint32Array;
   /** Receives access stats from the shard's leader. */
   onAccessStats(words: Uint32Array): void;
@@ -45,16 +48,20 @@ export interface Evictor {
 /** The fraction of a page's items to choose. It rises up to `SHARE_MAX` when a lot must be freed at once. */
 const SHARE = 0.05;
 const SHARE_MAX = 0.5;
-/** Pages visited in one call, each of about 40 items. */
+/** The maximum number of pages sampled in one call. A page has about 40 items. */
 const PAGES_MAX = 128;
-/** If a call finds too few items, it takes the lowest-scoring item from each further page, up to this many. */
+/**
+ * If a call finds too few items, it adds up to this many more, by taking the lowest-scoring item of each further page.
+ */
 const MORE_MAX = 64;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
 const PAGE_ITEMS_MAX = 512;
-/** Victims left over from the last call are dropped after this many reads and writes. */
+/** Items that the last call selected but didn't return are forgotten after this many reads and writes. */
 const STALE_EVENTS = 4096;
 
-/** Larger than the number of items that can be chosen but not yet evicted at any time. */
+/**
+ * The capacity of `RecentVictims`. It exceeds the number of items that can be chosen but not yet evicted at any time.
+ */
 const RECENT_VICTIMS = 2048;
 
 export function createEvictor(
@@ -86,12 +93,21 @@ class SamplingEvictor implements Evictor {
   private readonly scores = new Float64Array(PAGE_ITEMS_MAX);
   private readonly visit = (): void => this.visitItem();
 
-  /** Indexes of the chosen items of that page, lowest score first; those before `nextVictim` are used up. */
+  /**
+   * Indexes of the items chosen from that page, lowest score first. The items before `nextVictim` have already been
+   * returned.
+   */
   private readonly victims: number[] = [];
   private nextVictim = 0;
-  /** Fraction of an item to be added to the next page's number of victims. */
+  /**
+   * A page's number of victims is rounded down. This is the remaining fraction, which is added to the next page's
+   * number.
+   */
   private carry = 0;
-  /** The number of pages that `takeLowest` may still visit in this call. Rules may protect every item on most pages. */
+  /**
+   * The number of pages that `takeLowest` may still visit in this call. The limit is needed because rules may protect
+   * every item on most pages.
+   */
   private pagesLeft = 0;
 
   constructor(
@@ -140,7 +156,8 @@ class SamplingEvictor implements Evictor {
       if (found === 0) break;
       charge += found;
     }
-    // Items chosen earlier still exist, because this replica lost its leadership or the command was lost.
+    // If nothing was found, the remaining candidates may all have been chosen before but never evicted, because this
+    // replica lost its leadership or the command was lost. Allow them to be chosen again.
     if (into.length === first) this.recentVictims.clear();
     return charge;
   }
@@ -266,7 +283,7 @@ class SamplingEvictor implements Evictor {
 class RecentVictims {
   private readonly versions = new Float64Array(RECENT_VICTIMS);
 
-  /** A version is at least 1. */
+  /** Versions start at 1, so 0 marks an empty slot. */
   add(version: number): void {
     this.versions[version % RECENT_VICTIMS] = version;
   }
@@ -282,7 +299,7 @@ class RecentVictims {
 
 const STEPS = 16;
 const BINS = SCORE_LIMIT * STEPS;
-/** All counts are halved when there are more scores than this: about 60 pages. */
+/** All bins are halved once the histogram holds more than this many scores, which is about 60 pages' worth. */
 const SCORES_MAX = 2500;
 
 /**
@@ -333,9 +350,9 @@ class ScoreHistogram {
   }
 }
 
-/** Number of hits that are remembered; a power of two. */
+/** The number of recent hits that are remembered. It must be a power of two. */
 const RECENT_COUNT = 512;
-/** The maximum number of table pages visited per frame, which bounds the work. */
+/** The maximum number of table pages visited for one frame of access stats, which bounds the work. */
 const FRAME_PAGES_MAX = 64;
 
 export interface SweepSource {
@@ -344,9 +361,10 @@ export interface SweepSource {
 }
 
 /**
- * Read statistics that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot items.
- * There is one word per key: its hash, with the lowest four bits replaced by the key's hotness (0 to 15). The sketches
- * ignore these bits of a hash. The first word is the number of reads since the last frame.
+ * Read statistics that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot items. They
+ * are sent in frames of 32-bit words. The first word is the number of reads since the last frame. Each further word
+ * describes one key. It is the key's hash, with the lowest four bits replaced by the key's hotness (0 to 15). The
+ * sketches ignore these bits of a hash.
  *
  * Half of each frame holds the most recently read keys, so the hottest keys are sent first. The other half cycles
  * through the table, so every key is eventually sent.

@@ -1,19 +1,19 @@
 /**
  * The `lfu` policy, which evicts the least frequently used items. It counts reads, including misses, so an evicted key
- * that is written again keeps its count. An item that hasn't been read since it was created scores one point lower,
- * because the first write doesn't show that it will be read.
+ * that is written again keeps its count.
  *
- * The decay rate of the counts and the tie-breaking rule depend on the workload (`AdaptivePolicy`). With the long
- * window, ties are broken by evicting the youngest item. When a client loops over more keys than fit, this keeps some
- * of them cached, whereas evicting the oldest would never produce a hit.
+ * The counts decay over a long or a short window, depending on the workload (`AdaptivePolicy`). With the long window,
+ * an item that hasn't been read since it was created scores one point lower, because the first write doesn't show that
+ * it will be read. The long window also breaks ties by evicting the youngest item. When a client loops over more keys
+ * than fit, this keeps some of them cached, whereas evicting the oldest would never produce a hit.
  */
 import type { Item } from '../table/item.js';
 import { refit, type Ranking } from './ranking.js';
 import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
-/** A power of two. */
+/** The size of `FrequencyRanking.missed`. It must be a power of two. */
 const MISSED_SLOTS = 512;
-/** Age only breaks ties between items with equal counts. */
+/** The weight of an item's age in its score. It is below 1, so age only breaks ties between items with equal counts. */
 const AGE_WEIGHT = 0.999;
 const NONE = -1;
 
@@ -21,7 +21,10 @@ export class FrequencyRanking implements Ranking {
   private readonly sketch: FrequencySketch;
   private adaptive: AdaptivePolicy;
   private size: number;
-  /** Set when another replica serves the reads. The shadow caches would then see only writes, so they aren't used. */
+  /**
+   * Set when another replica serves the reads. The simulated caches (`ShadowCache`) would then see only writes, so they
+   * aren't updated.
+   */
   private readsAreRemote = false;
   /** Hashes of absent keys that were read, and not written since. Newer ones replace older ones. */
   private readonly missed = new Uint32Array(MISSED_SLOTS);
@@ -96,19 +99,19 @@ export class FrequencyRanking implements Ranking {
 }
 
 /**
- * In a small cache, the coldest items worth keeping are read about once per 10 × N reads, where N is the number of
- * items.
+ * This window is so long because, in a small cache of N items, the coldest items worth keeping are read only about once
+ * per 10 × N reads.
  */
 export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1, evictsOldest: false };
 export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
 
-/** The maximum number of items in a shadow cache. It also holds at most one in four keys. */
+/** The maximum number of items in a shadow cache. `SHIFT_MIN` also limits its sample to one in four keys. */
 const CAPACITY_MAX = 512;
 const SHIFT_MIN = 2;
 const CAPACITY_MIN = 16;
 /**
- * A round ends after this many sampled reads for each item of a shadow cache. The weight of earlier rounds then falls
- * by `DECAY`.
+ * The shadow caches are compared in rounds. A round lasts this many sampled reads per item of a shadow cache's
+ * capacity. After each round, the results of earlier rounds are multiplied by `DECAY`.
  */
 const ROUND_READS_PER_SLOT = 4;
 const DECAY = 0.85;
@@ -130,7 +133,10 @@ export class AdaptivePolicy {
   private readonly roundReads: number;
   private reads = 0;
   private rounds = 0;
-  /** Decaying sums over the rounds: the difference in hits, and the reads. */
+  /**
+   * Decaying sums over all rounds. `lead` is the short window's hits minus the long window's hits, and `weight` is the
+   * number of reads.
+   */
   private lead = 0;
   private weight = 0;
 
@@ -182,24 +188,25 @@ export class AdaptivePolicy {
 
 /** Parameters of the frequency ranking. */
 export interface RankingParameters {
-  /** All counts are halved after this many reads per item. */
+  /** All counts are halved once per window. A window lasts this many reads times the number of items. */
   readonly windowPerItem: number;
   /** Added to the score of an item that was read since it was created. */
   readonly readBonus: number;
-  /** Among items with equal scores: evict the oldest (true), or the youngest. */
+  /** Whether the oldest or the youngest item is evicted first when scores are equal. */
   readonly evictsOldest: boolean;
 }
 
-/** Items drawn at random for each eviction. */
+/** The number of items that a shadow cache draws at random for each eviction. */
 const SAMPLE_SIZE = 16;
 
 /**
  * A small simulated cache, without values, that measures the hit ratio of a set of ranking parameters. It receives the
- * reads for a sample of keys, and its capacity is the same fraction of the shard's items. It evicts the lowest-scoring
- * item from a random sample. Keys are identified by their 32-bit hashes, so two keys with the same hash count as one.
+ * reads for a fraction of all keys, and its capacity is the same fraction of the shard's item count. It evicts the
+ * lowest-scoring item from a random sample. Keys are identified by their 32-bit hashes, so two keys with the same hash
+ * count as one.
  */
 export class ShadowCache {
-  /** Hits since the caller last reset it. */
+  /** The number of hits since the caller last reset this field. */
   hits = 0;
   private readonly sketch: FrequencySketch;
   /** Fields of the items, by slot. */
@@ -313,7 +320,7 @@ const CONTEST_MASK = 3;
 const SLICE_BUCKETS = 8;
 /** The maximum number of buckets halved by one call that reports many reads. */
 const HALVED_BUCKETS_MAX = 8192;
-/** The maximum number of resize steps in such a call. */
+/** The maximum number of resize steps done by one call that reports many reads. */
 const MOVES_MAX = 512;
 const TAG_FACTOR = 0x9e3779b1;
 
@@ -323,14 +330,15 @@ const TAG_FACTOR = 0x9e3779b1;
  * leading bits of the hash, so the counters for one page of the table are in a few cache lines.
  *
  * A key without a counter competes with the lowest counter of its bucket: that counter is decremented with a
- * probability of 1/4, and when it reaches 0 the new key takes its place. So keys that are used once hardly affect the
- * sketch, while they would fill a count-min sketch of the same size (docs/decisions/0010-eviction.md).
+ * probability of 1/4, and when it reaches 0 the new key takes its place. So keys that are used once hardly affect this
+ * sketch, whereas they would fill a count-min sketch of the same size (docs/decisions/0010-eviction.md).
  *
- * All counters are halved after a window of reads, and moved when the sketch is resized, in small steps with each
- * use. Two keys in a bucket with the same tag share a counter, so an estimate may rarely be too high.
+ * All counters are halved after each window of reads, and are moved when the sketch is resized. Both happen in small
+ * steps, one with each access. Two keys in a bucket with the same tag share a counter, so an estimate may rarely be too
+ * high.
  */
 export class FrequencySketch {
-  /** Number of buckets halved; tests measure work by it. */
+  /** The number of buckets halved so far. Tests use it to measure work. */
   halvedBuckets = 0;
   /** Each cell has 12 bits of tag and 4 of count; a cell with count 0 is free. */
   private readonly buckets: SketchBuckets;
@@ -404,8 +412,8 @@ export class FrequencySketch {
   }
 
   /**
-   * Advances time by this many reads. For a large number, as reported by another replica, it also does more steps of a
-   * resize or halving. A new halving starts only after these have finished.
+   * Advances time by this many reads. If the number is large, as in a report from another replica, this also does extra
+   * steps of any resize or halving in progress. A new halving starts only when neither is in progress.
    */
   advance(reads: number): void {
     this.reads += reads;
@@ -454,7 +462,7 @@ export class FrequencySketch {
     return lowest;
   }
 
-  /** Lets a key without a counter compete for the lowest cell of the open bucket, which must be the key's. */
+  /** Lets a key without a counter compete for the lowest counter in its bucket. That bucket must already be open. */
   private contest(hash: number): void {
     const { cells } = this.buckets;
     const cell = this.lowest();
@@ -469,8 +477,8 @@ export class FrequencySketch {
 }
 
 /**
- * The tag comes from all bits of the hash except the lowest four, which access stats use for the hotness. It is
- * stored above the count.
+ * A key's tag, shifted to its place above the count. It is derived from all bits of the hash except the lowest four,
+ * which access stats use for the hotness.
  */
 function tagOf(hash: number): number {
   const mixed = Math.imul(hash >>> 4, TAG_FACTOR);

@@ -3,13 +3,15 @@ import type { Item } from '../table/item.js';
 
 /** The exclusive upper bound for scores, which start at 0. */
 export const SCORE_LIMIT = 32;
-/** The highest hotness; 0 means that there is nothing worth sending. */
+/** The maximum of `Ranking.hotness`. Keys with a hotness of 0 aren't reported to other replicas. */
 export const HOTNESS_MAX = 15;
 
 export interface Ranking {
   /** Memory in bytes. */
   readonly memoryBytes: number;
-  /** Adapts the size of the sketches to the shard's number of items, in steps. */
+  /**
+   * Incrementally resizes the ranking's sketches (its compact tables of key statistics) to suit the shard's item count.
+   */
   fit(itemCount: number): void;
   onRead(hash: number, hit: boolean): void;
   onWrite(hash: number, isNew: boolean): void;
@@ -25,7 +27,10 @@ export interface Ranking {
   onRemoteReads(count: number): void;
 }
 
-/** A sketch is resized when the number of items differs by more than this factor. */
+/**
+ * A sketch grows when the item count exceeds its size by this factor. It shrinks when the item count is below its size
+ * by this factor squared.
+ */
 const FIT_FACTOR = 1.25;
 
 /** Returns the new size for a sketch that was sized for `size` items, or 0 if it still fits. */

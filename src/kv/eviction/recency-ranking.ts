@@ -1,13 +1,14 @@
 /**
  * The `lru` policy, which evicts the least recently used items. Time is measured in new items, since they are what
- * causes evictions. A tick is 1/64 of the shard's item count, which is precise enough to order the items.
+ * causes evictions. In a shard with N items, one tick passes for every N/64 new items, which is precise enough to order
+ * the items.
  */
 import type { Item } from '../table/item.js';
 import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 const TICKS_PER_TURNOVER = 64;
-/** Age in ticks for one step of hotness. */
+/** A key's hotness falls by one each time it ages by this many ticks. */
 const HOTNESS_TICKS = 4;
 
 export class RecencyRanking implements Ranking {
@@ -59,14 +60,15 @@ export class RecencyRanking implements Ranking {
   }
 
   onRemoteReads(): void {
-    // Time is measured in new items, which every replica sees.
+    // Nothing to do: time is measured in new items, which every replica sees.
   }
 }
 
 /** The exclusive upper bound for ages. Older cells are freed long before their 8-bit time would wrap around. */
 const AGE_MAX = 128;
 /**
- * The number of buckets checked for old cells per new item. This covers all buckets within a fraction of AGE_MAX ticks.
+ * The number of buckets checked for old cells each time an item is added. At this rate, all buckets are checked in far
+ * fewer than `AGE_MAX` ticks.
  */
 const SWEPT_BUCKETS = 2;
 const TAG_FACTOR = 0x9e3779b1;
@@ -77,7 +79,7 @@ const TAG_FACTOR = 0x9e3779b1;
  * its bucket. Two keys in a bucket with the same tag share a cell, so about one key in 30 appears younger than it is.
  */
 export class RecencySketch {
-  /** Number of buckets checked; tests measure work by it. */
+  /** The number of buckets checked so far. Tests use it to measure work. */
   sweptBuckets = 0;
   /** Each cell has 8 bits of tag and 8 of time (1 to 255); 0 marks a free cell. */
   private readonly buckets: SketchBuckets;
@@ -173,8 +175,8 @@ export class RecencySketch {
 }
 
 /**
- * The tag comes from all bits of the hash except the lowest four, which access stats use for the hotness. It is
- * stored above the time.
+ * A key's tag, shifted to its place above the time. It is derived from all bits of the hash except the lowest four,
+ * which access stats use for the hotness.
  */
 function tagOf(hash: number): number {
   return (Math.imul(hash >>> 4, TAG_FACTOR) >>> 16) & 0xff00;

@@ -1,6 +1,6 @@
 /**
- * The storage for both sketches: 16-bit cells, grouped in buckets. Buckets are ordered by the hash's leading bits, so
- * each bucket covers a range of hashes.
+ * The storage for `FrequencySketch` and `RecencySketch`: 16-bit cells, grouped in buckets. Buckets are ordered by the
+ * hash's leading bits, so each bucket covers a range of hashes.
  *
  * Resizing is incremental. The new cells are filled from the front, a few buckets at a time, and a hash whose new
  * bucket isn't filled yet is looked up in the old cells. This avoids copying everything in one step, which would be 40
@@ -19,12 +19,12 @@ export function bucketsFor(itemCount: number): number {
 }
 
 export class SketchBuckets {
-  /** The bucket that was opened last: `bucketCells` cells from `first` on. */
+  /** The bucket that was opened last. It consists of `bucketCells` elements of `cells`, starting at `first`. */
   cells: Uint16Array;
   first = 0;
   /** The number of buckets. During a resize, this is the old number. */
   count: number;
-  /** Number of buckets filled by all resizes; tests measure work by it. */
+  /** The number of buckets filled by all resizes so far. Tests use it to measure work. */
   movedBuckets = 0;
   private held: Uint16Array;
   /** The cells that are being filled, or null if no resize is in progress. */
@@ -49,7 +49,7 @@ export class SketchBuckets {
     return this.next !== null;
   }
 
-  /** Opens the bucket of this hash, an unsigned integer. */
+  /** Points `cells` and `first` at the bucket for this hash, which must be unsigned. */
   open(hash: number): void {
     if (this.next !== null) {
       const bucket = Math.floor((hash * this.nextCount) / 4294967296);

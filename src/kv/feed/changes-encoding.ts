@@ -8,8 +8,9 @@
  *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
- * Events include their database only if the watch covers all databases. The epoch in the operands is the watch's epoch,
- * meaning that the watch has passed exactly the hand-overs with lower attempts. The epoch in the result is the shard's.
+ * Events include their database only if the watch covers all databases. The epoch in the operands is the watch's epoch.
+ * The watch has passed every hand-over whose `attempt` is below that epoch, and no others. The epoch in the result is
+ * the shard's epoch.
  */
 import {
   ByteReader,
@@ -24,8 +25,8 @@ import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
 /**
- * Where the read starts. `newest` and `oldest` are limited to the range after the last hand-over that the watch has
- * passed, and before the next hand-over.
+ * Where the read starts. `newest` and `oldest` are the two ends of the range of events between the last hand-over that
+ * the watch has passed and the next hand-over.
  */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 
@@ -62,8 +63,8 @@ export function spansAllShards({ prefixes, allDatabases }: ChangesFilter): boole
 }
 
 /**
- * How much of the watch `owned` covers, as a number of slots or watched keys. The shares of all shards add up to a
- * constant.
+ * The part of the watch that `owned` covers. This is the number of owned slots if the watch spans all shards, and
+ * otherwise the number of watched keys that are owned. The shares of all shards add up to a constant.
  */
 export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
   if (spansAllShards(filter)) return slotCountOf(owned);
@@ -74,7 +75,7 @@ export interface WatchedHandOver {
   /** See `KeysChange`. */
   readonly attempt: MapVersion;
   readonly epoch: MapVersion;
-  /** The shard's `watchedShare`. */
+  /** The shard's `watchedShare` before and after the hand-over. */
   readonly shareBefore: number;
   readonly shareAfter: number;
   /** The position after the hand-over. */
@@ -92,7 +93,7 @@ export interface Change {
   readonly value: Uint8Array | null;
 }
 
-/** The log times at which a shard's oldest and newest prepared writes were prepared. */
+/** When the oldest and the newest of a shard's unfinished cross-shard writes were prepared, in log time. */
 export interface PreparedTimes {
   readonly oldestMs: number;
   readonly newestMs: number;
@@ -103,8 +104,8 @@ export interface Changes {
   readonly position: FeedPosition;
   readonly epoch: MapVersion;
   /**
-   * Null if there are no prepared writes. Their transactions may already be acknowledged, although their changes aren't
-   * in the feed yet.
+   * Null if the shard has no prepared cross-shard writes. Such a write may already have been acknowledged to its
+   * client, although its changes aren't in the feed yet.
    */
   readonly prepared: PreparedTimes | null;
   /** Null unless the status is `handOver`. */

@@ -5,7 +5,7 @@
  *
  * `version` is the event's number. Except for `handOver`, it is one more than the previous event's. For `set` and
  * `expiry` it is also the version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding
- * is only used in memory, by readers in the same process. However, the kinds are sent to other nodes
+ * is only used in memory, by readers in the same process. However, the event kinds are sent to other nodes
  * (docs/internals/formats-wire.md), so their numbers must never be reused.
  */
 import { ByteReader, EMPTY_BYTES } from '../../base/index.js';
@@ -26,15 +26,15 @@ export const EventKind = {
   allFlushed: 7,
   /** The items of two databases were exchanged. The key is one byte, the number of the other database. */
   swapped: 8,
-  /** The shard gained or lost keys, which have no events of their own. The version may jump; hash and key are empty. */
+  /** The shard gained or lost keys, which get no events of their own. The version may jump. Hash and key are empty. */
   handOver: 9,
 } as const;
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
  * What a command did to a key, for keyspace notifications. `ofKind` derives the name from the event kind, as for
- * strings, and `silent` sends no notification. A number's tens digit is its class in `notify-keyspace-events` (see
- * `EVENT_CLASSES`).
+ * strings, and `silent` sends no notification. A number's tens digit is an index into `EVENT_CLASSES`, which gives the
+ * event's class letter in `notify-keyspace-events`.
  */
 // oxfmt-ignore
 export const EventName = {

@@ -5,7 +5,7 @@
  *
  * Invariants: events are numbered up to `version`, without gaps except before a hand-over. A reader gets either all
  * events after its position, in order, or the reason why they aren't available. The term is known for every index from
- * the start of the window to `index`.
+ * the start of the window (the retained events) to `index`.
  */
 import {
   assert,
@@ -20,8 +20,8 @@ import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
 import { lockOf } from '../lock-table.js';
 
 /**
- * A position in the feed. The reader has seen all events up to `version`, and all entries before `index`. `term` is
- * that entry's term, which is used to detect positions from a lost history.
+ * A position in the feed. The reader has seen all events up to `version`, and all entries before `index`. `term` is the
+ * term of the entry at `index`, and is used to detect positions from a lost history.
  */
 export interface FeedPosition {
   readonly index: LogIndex;
@@ -34,9 +34,9 @@ export const FEED_START: FeedPosition = { index: 0, term: 0, version: 0 };
 
 export type FeedAnswer =
   /**
-   * At least one event was written. `isWhole` means that `next` is at the end of an entry. Values that the reader
-   * fetches for these events may come from later events, up to `newest`, so a copy is consistent only once it has
-   * reached `newest`.
+   * At least one event was written. `isWhole` means that `next` is at the end of an entry. If the reader fetches the
+   * values for these events, it may get values that later events wrote, up to `newest`. So a reader's copy is
+   * consistent only once the reader has reached `newest`.
    */
   | {
       readonly kind: 'changes';
@@ -50,7 +50,7 @@ export type FeedAnswer =
    * The next events are no longer retained. The reader must copy the whole state, and resume from the copy's position.
    */
   | { readonly kind: 'too_old'; readonly oldest: FeedPosition; readonly newest: FeedPosition }
-  /** This replica hasn't applied that entry yet. Retry, or try another replica. */
+  /** This replica hasn't applied the position's entry yet. Retry, or try another replica. */
   | { readonly kind: 'ahead'; readonly newest: FeedPosition }
   /**
    * The position doesn't belong to this shard, or is in entries that were permanently lost. The reader must copy the
@@ -97,7 +97,7 @@ export class ChangeFeed {
    */
   private readonly termFrom: LogIndex[] = [0];
   private readonly terms: Term[] = [0];
-  /** Oldest first. The earliest hand-overs' events may have left the window. */
+  /** The most recent hand-overs, oldest first. The events of the oldest ones may already have left the window. */
   private readonly recordedHandOvers: FeedHandOver[] = [];
 
   constructor(limits: FeedLimits) {
@@ -157,13 +157,13 @@ export class ChangeFeed {
     return this.recordedHandOvers.filter(({ version }) => version > baseVersion);
   }
 
-  /** Events after this position are kept. */
+  /** The oldest position that a reader can resume from. */
   get oldest(): FeedPosition {
     const { baseIndex } = this.window;
     return { index: baseIndex, term: this.termAt(baseIndex), version: this.baseVersion };
   }
 
-  /** The position before the last `count` events; the oldest one if fewer are kept. */
+  /** The position before the last `count` events, or the oldest position if fewer events are retained. */
   recent(count: number): FeedPosition {
     const { window } = this;
     const n = window.count - count;
@@ -218,8 +218,8 @@ export class ChangeFeed {
   }
 
   /**
-   * Whether a key covered by one of these locks has changed after `version`. Also true if those events are no longer
-   * retained.
+   * Whether a key covered by one of these locks has changed after `version`. Also true if the events after `version`
+   * are no longer retained.
    */
   mayHaveChanged(version: number, locks: readonly number[]): boolean {
     if (version === this.version) return false;
@@ -239,7 +239,7 @@ export class ChangeFeed {
     return this.window.memoryBytes;
   }
 
-  /** A smaller window drops its oldest events. */
+  /** Changes the window's limits. If the window shrinks, it drops its oldest events. */
   resize(limits: FeedLimits): void {
     this.window.resize(limits);
   }
@@ -265,7 +265,7 @@ export class ChangeFeed {
     return version;
   }
 
-  /** The inverse of `versionBefore`. */
+  /** The number of events after this version. It is the inverse of `versionBefore`. */
   private countAfter(version: number): number {
     let count = this.version - version;
     for (const handOver of this.recordedHandOvers) if (handOver.version > version) count -= handOver.skipped;
@@ -277,7 +277,7 @@ export class ChangeFeed {
     if (this.termAt(index) !== term || version > this.version) return false;
     const { window } = this;
     const count = this.countAfter(version);
-    // A version that a hand-over skipped.
+    // Reject a version that a hand-over skipped.
     if (count < 0 || this.versionBefore(count) !== version) return false;
     const n = window.count - count;
     const indexOfLast = n === 0 ? window.baseIndex : window.indexAt(n - 1);
@@ -301,7 +301,8 @@ export class ChangeFeed {
     termFrom.push(index);
     terms.push(term);
     this.term = term;
-    // Idle shards also change leaders, and they have no new events that would push these terms out.
+    // Limit the number of terms explicitly. An idle shard still changes leaders, but has no new events that would push
+    // old terms out of the window.
     if (termFrom.length > TERMS_MAX) window.dropUpTo(Math.max(window.baseIndex, termFrom[1] as LogIndex));
     while (termFrom.length > 1 && (termFrom[1] as LogIndex) <= window.baseIndex) {
       termFrom.shift();
@@ -311,12 +312,14 @@ export class ChangeFeed {
 }
 
 export interface FeedLimits {
-  /** Memory of both rings together. */
+  /** The memory limit for the window's two ring buffers together. */
   readonly bytesMax: number;
   readonly eventsMax: number;
 }
 
-/** hash | position of the key | database, kind and length of the key | index of the entry modulo 2^32 */
+/**
+ * An event's four words: hash | position of the key | name, database, kind and key length | entry index modulo 2^32.
+ */
 const SLOT_WORDS = 4;
 const SLOT_BYTES = 4 * SLOT_WORDS;
 const KEY_LENGTH_BITS = 16;
@@ -326,12 +329,12 @@ const KEY_BYTES_MIN = 1024;
 /** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
 const LOOP_COPY_MAX = 48;
 
-/** A ring of this size indicates that the shard gets a significant number of writes. */
+/** A ring doubles until it reaches this size, which indicates that the shard gets a significant number of writes. */
 const DOUBLED_BYTES_MAX = 16 * 1024;
 
 /**
- * Returns a ring's next size. Large rings grow in a single step, because each intermediate buffer would leave a hole in
- * the C heap, and together the holes would be as large as the rings. Pages that are never written use no memory.
+ * Returns a ring's next size. A large ring grows 32-fold at once, because each intermediate buffer would leave a hole
+ * in the C heap, and together the holes would be as large as the ring. Pages that are never written use no memory.
  */
 function grown(bytes: number): number {
   return bytes * (bytes < DOUBLED_BYTES_MAX ? 2 : 32);
@@ -359,7 +362,7 @@ function unwrapRing<T extends Uint8Array | Uint32Array>(
 class FeedWindow {
   /** Number of events in the window. */
   count = 0;
-  /** Index of the entry of the last event before the window, or the index at which the window began. */
+  /** The log index of the last event that was dropped, or the index at which the window began. */
   baseIndex: LogIndex = 0;
 
   private slots = new Uint32Array(0);
@@ -389,7 +392,7 @@ class FeedWindow {
     return this.slots.byteLength + this.keys.byteLength;
   }
 
-  /** Index of the entry of the n-th event; the oldest is 0. */
+  /** The log index of the n-th event. The oldest event has n = 0. */
   indexAt(n: number): LogIndex {
     const { baseIndex } = this;
     return baseIndex + (((this.slots[this.slotAt(n) + 3] as number) - baseIndex) >>> 0);

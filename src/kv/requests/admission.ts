@@ -37,8 +37,8 @@ let isSingleWrite = false;
 let database = 0;
 
 /**
- * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard. Returns whether it needs
- * any memory. Copied values are only counted if `values` is given.
+ * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard. Returns whether the
+ * request needs any memory. Values that the request copies from existing keys are counted only if `values` is given.
  */
 export function growthOf(
   bytes: Uint8Array,
@@ -69,7 +69,7 @@ function addTransactionGrowth(
   growth.isEstimate = false;
 }
 
-/** The shard reserves memory for a prepared part, so `finish` needs none. */
+/** The shard reserves memory when it prepares a part, so the later `finish` needs no further memory. */
 function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
   let hasGuests = false;
   forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
@@ -79,7 +79,7 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
-  // In these two cases, memory is checked when the part is applied.
+  // If the part has guests or drains a queue, its memory is checked when it is applied.
   growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
@@ -107,8 +107,8 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
 }
 
 /**
- * The rule for the key written by the request last passed to `growthOf`. Null if no rule matches or it writes several
- * keys.
+ * The rule for the key that the request last passed to `growthOf` writes. Returns null if no rule matches, or if the
+ * request writes several keys.
  */
 function ruleOfWrittenKey(rules: ShardRules): Rule | null {
   return isSingleWrite ? rules.match(args.bytes, args.start(growth.keyAt), args.end(growth.keyAt)) : null;
@@ -120,7 +120,8 @@ function ruleOfWrittenKey(rules: ShardRules): Rule | null {
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
-    // These rules may accept more than their remaining capacity, because they evict or don't count every write yet.
+    // Such a rule may accept more than its remaining capacity, because it evicts or because its scan hasn't counted all
+    // keys yet.
     if (rule.evicts || rule.usage.isScanning) continue;
     growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
   }
@@ -133,7 +134,7 @@ export function limitGrowth(rules: ShardRules): void {
  */
 export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
   if (!rules.hasTier) return false;
-  // Cold keys take memory too.
+  // Each cold key still takes some memory, and together they may already fill the budget.
   if (budget.bytesMax > 0 && databases.coldItemCount * COLD_ITEM_CHARGE_BYTES >= budget.bytesMax)
     return false;
   if (rules.withPrefix(EMPTY_BYTES) !== null && rules.list.every(({ hasDiskRoom }) => hasDiskRoom))
@@ -142,8 +143,8 @@ export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolea
 }
 
 /**
- * Whether the request last passed to `growthOf` replaces a value that is at least as large, in the applied state.
- * Replacing a value on disk frees no memory, so it doesn't count.
+ * Whether the request last passed to `growthOf` only replaces a value with one that is no larger, judging by the
+ * applied state. Replacing a value on disk frees no memory, so it doesn't count.
  */
 export function addsNothing(state: ShardState): boolean {
   const { keyAt, replacingBytes } = growth;
@@ -162,7 +163,10 @@ export function commandOfCall(bytes: Uint8Array, start: number, end: number): Co
   return at + 2 > end ? undefined : commandWithId(((bytes[at] as number) << 8) | (bytes[at + 1] as number));
 }
 
-/** Whether the request `bytes[start, end)` may take a value from its key without freeing that memory. */
+/**
+ * Whether the request `bytes[start, end)` may move a value away from its key without freeing the value's memory, as
+ * RENAME does.
+ */
 export function mayMoveValues(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start];
   if (op !== Op.call) return op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.finish;
@@ -174,7 +178,8 @@ const KNOWN_OPS: ReadonlySet<number> = new Set(Object.values(Op));
 
 /**
  * Returns an error if the request `bytes[start, end)` or a command in it is newer than `clusterVersion`, and null
- * otherwise. An unknown op or command may come from a newer build, so it is rejected at every version.
+ * otherwise. An unknown op or command may come from a newer build, so it gets this error regardless of
+ * `clusterVersion`.
  */
 export function versionErrorOf(
   bytes: Uint8Array,

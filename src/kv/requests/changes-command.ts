@@ -55,7 +55,8 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   const from = startOf(feed, start, given, epoch, handOvers);
   const next = handOvers.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  // If the watch has passed the next hand-over in other shards, the events before it would come out of order.
+  // If the watch has already passed this hand-over in other shards, the events before it would arrive out of order, so
+  // report them as gone.
   const { status, position } =
     next !== undefined && next.attempt < epoch
       ? { status: ChangesStatus.gone, position: from }
@@ -126,8 +127,8 @@ function startOf(
     return last === undefined ? oldest : feed.after(last.version);
   }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
-  // The feed's window may start after the position even though nothing has changed. Equal terms mean the same leader's
-  // log.
+  // The feed's window may start after the position even though nothing has changed since. If the versions and terms are
+  // equal, both positions are in the same leader's log, and the read can start at the window's start.
   const isAsOldest = position.version === oldest.version && position.term === oldest.term;
   return isAsOldest && position.index < oldest.index ? oldest : position;
 }

@@ -138,8 +138,8 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
 }
 
 /**
- * A key that a source has reported as expired must not be live here, so this shard's time catches up with the sources'
- * time.
+ * Seals the shard after its last `receive`, so that the attempt can commit. The shard's time catches up with the
+ * sources' time, because a key that a source has reported as expired must not be live here.
  */
 function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
   const { handOver } = state;
@@ -234,7 +234,8 @@ function putStray(state: ShardState, exists: boolean): void {
     rules.areLimitsSuspended = true;
     rules.beforePut(state, incoming, null);
     rules.areLimitsSuspended = false;
-    // This shard's time or rules may lag behind the source's. The shard applies its own rules after the commit.
+    // Keep the source's expiry, because this shard's time or rules may lag behind the source's. The shard applies its
+    // own rules after the commit.
     incoming.expiryMs = expiryMs;
   }
   state.work.shortenSlice(stepsForWrite(incoming));

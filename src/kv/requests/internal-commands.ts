@@ -48,7 +48,8 @@ import type { ShardState } from '../state/shard-state.js';
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
 /**
- * Sessions are granted using node clocks, which may differ by half of this margin. Rejecting a valid session is cheap.
+ * After a recovery, sessions granted up to this far ahead of log time are also rejected. Sessions are granted using
+ * node clocks, which may differ by half of this margin. Rejecting a valid session is cheap.
  */
 const CLOCK_SKEW_MS = 1000;
 
@@ -172,7 +173,7 @@ export function runRecovered(context: CommandContext): void {
   putInt(context.out, context.index);
 }
 
-/** Leaves another 2^52 versions for future changes. */
+/** The highest version that a shard skips to. It leaves another 2^52 versions for future changes. */
 const SKIPPED_VERSION_MAX = 2 ** 52;
 
 export function encodeSkipVersions(w: ByteWriter, version: number): void {
@@ -180,7 +181,7 @@ export function encodeSkipVersions(w: ByteWriter, version: number): void {
   w.u64(version);
 }
 
-/** The change feed can't have gaps, so it restarts. */
+/** The change feed can't have gaps in its versions, so skipping versions restarts the feed. */
 export function runSkipVersions({ reader, out }: CommandContext, state: ShardState): void {
   const version = Math.min(reader.u64(), SKIPPED_VERSION_MAX);
   expectEnd(reader);
@@ -227,8 +228,8 @@ function readItemRefCount(reader: ByteReader, what: string): number {
 }
 
 /**
- * One command stops after it has moved this many bytes. This affects the state, so changing it needs a new cluster
- * version.
+ * A `promote` command stops after it has moved this many bytes. This affects the state, so changing it needs a new
+ * cluster version.
  */
 const PROMOTED_BYTES_MAX = 4 * 1024 * 1024;
 const HASH_BYTES = 4;
@@ -264,7 +265,10 @@ function haveSameKey(a: StoredItem, b: StoredItem): boolean {
   return equalBytes(a.keyBytes, b.keyBytes, a.keyStart, a.keyEnd, b.keyStart, b.keyEnd);
 }
 
-/** The budget may be exceeded briefly, but only if there is a cold tier that other items can move to. */
+/**
+ * Whether the cold item may move into memory. It may briefly put the shard over budget, but only if its rule has a cold
+ * tier that other items can move to.
+ */
 function fitsInMemory(state: ReplicatedState, item: StoredItem): boolean {
   const { budget, databases, rules, timestampMs } = state;
   if (item.expiryMs !== 0 && item.expiryMs <= timestampMs) return false;

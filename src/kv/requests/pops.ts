@@ -5,7 +5,7 @@
  *
  *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
  *
- * The arguments are passed to the push that restores the elements.
+ * The arguments in an undo record are passed to the push command that restores the elements.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -33,11 +33,14 @@ import { isStranded, withStranded } from '../state/unsettled-pops.js';
 import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
-/** With `value`, the reply may be the only copy of some data. With `pop`, the command can also be undone. */
+/**
+ * What a write takes out of a shard. With `value`, its reply may be the only copy of some data. The same is true with
+ * `pop`, but the command can also be undone.
+ */
 export const Taking = { nothing: 0, value: 1, pop: 2 } as const;
 export type Taking = (typeof Taking)[keyof typeof Taking];
 
-/** What the write `bytes[start, end)` takes. Never throws, whatever the input. */
+/** What the write `bytes[start, end)` takes out of the shard. Never throws, whatever the input. */
 export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
   const op = bytes[start];
   if (op === Op.eval || op === Op.transaction || op === Op.decide) return Taking.value;
@@ -49,8 +52,8 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 }
 
 /**
- * Whether the op only completes writes that were already admitted. Rejecting it would lose or duplicate their elements,
- * leave keys locked, or stall a hand-over and leave a merged shard on disk.
+ * Whether the op only completes writes that were already admitted. Rejecting such an op could lose or duplicate popped
+ * elements, or leave keys locked. It could also stall a hand-over, which would leave a merged shard on disk.
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
@@ -79,7 +82,7 @@ const UNDO_WRITER_BYTES = 16 * 1024;
 
 const popReader = new ByteReader(EMPTY_BYTES);
 const popArgs = new EncodedArguments();
-/** Reused for all but large pops. */
+/** This writer is reused for every pop that is small enough. */
 const undoWriter = new ByteWriter(UNDO_WRITER_BYTES);
 
 /** Returns the undo record for the pop `call`, whose `result` has elements. */
@@ -92,14 +95,14 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   w.reset();
   w.u8(databaseOf(call, 0));
   w.u8(PUSHES.indexOf(push));
-  // A pop that may have several keys names the one that it used.
+  // If the command can take several keys, its result starts with the key that it popped from.
   const { onlyKeyAt } = command;
   if (onlyKeyAt === 0) putKey(w, result, strings[0], strings[1]);
   else putKey(w, call, popArgs.start(onlyKeyAt), popArgs.end(onlyKeyAt));
   // Reversing the strings restores a list's element order, and puts each score before its member.
   for (let at = strings.length - 2; at >= (onlyKeyAt === 0 ? 2 : 0); at -= 2)
     putValue(w, result, strings[at], strings[at + 1]);
-  // The arguments must not keep a log entry alive.
+  // Reset the shared reader and arguments, so that they don't keep a log entry in memory.
   popReader.reset(EMPTY_BYTES);
   popArgs.read(EMPTY_BYTES, 0, 0);
   return w.take();
@@ -203,8 +206,8 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
 }
 
 /**
- * Undoes an unsettled pop, or marks it as stranded if the shard doesn't serve its key. Returns false if the pop no
- * longer exists or is already stranded.
+ * Undoes an unsettled pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead
+ * (state/unsettled-pops.ts). Returns false if the pop no longer exists or is already stranded.
  */
 function* undoUnsettled(
   c: CommandContext,
@@ -249,7 +252,10 @@ export function runSettle({ reader, out, index }: CommandContext, { sessions }: 
   putInt(out, settled);
 }
 
-/** Adds a pop to a `putBack`. If the shard has recorded it as unsettled, `undo` is empty. */
+/**
+ * Adds a pop to a `putBack`. Pass an empty `undo` if the shard has recorded the pop as unsettled, since the shard then
+ * has the undo record.
+ */
 export function appendPutBack(w: ByteWriter, session: number, sequence: number, undo: Uint8Array): void {
   w.u64(session);
   w.u64(sequence);
@@ -274,7 +280,10 @@ export function readPutBackResult(
   return { undoneCount: intAt(undoneAt), doneCount: intAt(doneAt) };
 }
 
-/** Stops at the first undo in the request whose key the shard doesn't serve. */
+/**
+ * Undoes the request's pops in order. Stops at the first `undo` in the request that is for a key that the shard doesn't
+ * serve.
+ */
 export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
   const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];

@@ -1,6 +1,7 @@
 /**
  * Runs one request, which is either a command in a log entry or a read outside the log. The runner checks the request's
- * session, gives it a work budget, pauses it at the end of each slice, and rolls it back if it exceeds the budget.
+ * session, gives it a work budget, pauses it at the end of each slice of work (work-budget.ts), and rolls it back if it
+ * exceeds the budget.
  *
  * While a request is paused, its partial changes are in the tables, so the shard must not be read. Where it pauses has
  * no effect on its result. No input makes the runner throw. A request that can't be decoded returns `malformed` and
@@ -66,7 +67,10 @@ import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 
 const ARRAY_HEAD_BYTES = 5;
-/** Each slice frees this many blocks of deleted trees, and one more for each 2 KiB that its steps could have stored. */
+/**
+ * Each slice frees this many blocks of deleted trees. It frees one more block for each `STEPS_PER_RECLAIMED_BLOCK`
+ * steps that it has used, which is the cost of storing 2 KiB.
+ */
 const RECLAIMED_BLOCKS = 16;
 const STEPS_PER_RECLAIMED_BLOCK = 256;
 const RECLAIMED_BLOCKS_MAX = 8192;
@@ -74,7 +78,10 @@ const RECLAIMED_BLOCKS_MAX = 8192;
 export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
-  /** Links that reads have found and that aren't in the state yet. Not part of the state. The node proposes them. */
+  /**
+   * Key links (state/key-links.ts) that reads have found, but that aren't in the replicated state yet. The node
+   * proposes them with `addLinks`.
+   */
   readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
   private rest: Pausable<void> | null = null;
@@ -84,9 +91,11 @@ export class RequestRunner {
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
   private isInSession = false;
-  /** The request's bytes, if it is a node's pop and the shard redelivers some pops. */
+  /**
+   * The request's bytes, if it is a pop in a node's session and may have to be recorded for redelivery. Otherwise null.
+   */
   private pop: Uint8Array | null = null;
-  /** With `HeaderFlag.withVersion`: the argument with the key. Otherwise 0. */
+  /** The index of the key argument, if the request has `HeaderFlag.withVersion`. Otherwise 0. */
   private versionedKeyAt = 0;
   // State to restore when a paused request resumes, because other code selects databases and looks up keys in between.
   private database = 0;
@@ -110,7 +119,7 @@ export class RequestRunner {
     return this.rest !== null;
   }
 
-  /** What a paused request has allocated so far, with its result; 0 if none is paused. */
+  /** The bytes that a paused request has allocated so far, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
     return this.rest === null ? 0 : this.state.work.allocatedBytes + this.out.length - this.mark;
   }
@@ -261,8 +270,8 @@ export class RequestRunner {
       case Op.skipVersions:
         return runSkipVersions(context, state);
       case Op.resolve:
-        // The session has no reply for this sequence number. It keeps this error as the reply, so the write can't be
-        // applied later.
+        // If the session had a reply for this sequence number, `admit` would have returned it. The session now keeps
+        // this error as the reply, so the write can't be applied later.
         expectEnd(context.reader);
         return putError(out, KvError.notApplied);
       case Op.settle:
@@ -276,7 +285,7 @@ export class RequestRunner {
     }
   }
 
-  /** Doesn't throw, because a whole pipeline of requests may be rejected at once. */
+  /** Writes the failure directly. Throwing would be too slow when a whole pipeline of requests is rejected at once. */
   private refuseStale(): void {
     this.isInSession = false;
     this.pop = null;
@@ -358,7 +367,7 @@ export class RequestRunner {
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
-    // The session doesn't keep the remaining errors, because they are retryable or depend only on the request's bytes.
+    // The errors below aren't stored in the session, because they are retryable or depend only on the request's bytes.
     this.isInSession = false;
     if (error instanceof LockConflict) putError(out, KvError.locked);
     else if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
@@ -372,7 +381,10 @@ export class RequestRunner {
     return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
   }
 
-  /** Completes the array that `call` started. An error is returned without the array. */
+  /**
+   * Appends the key's version to the array that `call` started. If the result is an error, removes the array header
+   * instead.
+   */
   private addVersion(): void {
     const { context, state, out, mark, versionedKeyAt: keyAt } = this;
     const resultAt = mark + ARRAY_HEAD_BYTES;

@@ -2,7 +2,7 @@
  * The read that a node uses to get a shard's route tag and the keys that the shard owns under that tag
  * (docs/decisions/0111-rerouting.md).
  *
- *   result:  bytes, which are  u8 tag | u8 isSealed | ownership (base/ownership.ts)
+ *   result:  bytes that contain u8 tag | u8 isSealed | ownership (base/ownership.ts)
  */
 import {
   ByteWriter,
@@ -35,7 +35,7 @@ export function runRouteStatus({ reader, out }: CommandContext, state: ShardStat
   putBytes(out, w.buffer, 0, w.length);
 }
 
-/** Null if the read has failed. */
+/** Reads the result of `routeStatus`. Returns null if the read failed. */
 export function readRouteStatus(result: ByteReader): RouteStatus | null {
   if (result.u8() !== Tag.bytes) return null;
   result.u32();

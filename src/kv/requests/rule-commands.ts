@@ -27,8 +27,9 @@ import type { Rule } from '../rules/rule.js';
 import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
 
 /**
- * One scan step visits this many items. An item whose expiry changes is rewritten, and counts as one extra item per
- * `REWRITTEN_BYTES_PER_ITEM`. Both affect the state, so changing them needs a new cluster version.
+ * One scan step visits this many items. An item whose expiry changes is rewritten, and counts as one extra item for
+ * each `REWRITTEN_BYTES_PER_ITEM` bytes of its size. Both constants affect the state, so changing them needs a new
+ * cluster version.
  */
 const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
@@ -42,13 +43,17 @@ export function encodeSetRules(w: ByteWriter, list: RuleList): void {
   putRuleList(w, list);
 }
 
-/** The result is the current rules' version. For a small shard, the first step completes the scan. */
+/**
+ * The result is the current rules' version. This also runs the first scan step, which completes the scan in a small
+ * shard.
+ */
 export function runSetRules(context: CommandContext): void {
   const { reader, state } = context;
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
-    // A prepared part will run again, and must then have the same effect.
+    // A prepared part of a cross-shard transaction will run again, and must then have the same effect. So new rules
+    // that affect writes have to wait until all locks are released.
     if (state.transactions.hasLocks && state.rules.changesWrites(list)) throw LOCK_CONFLICT;
     state.replaceRules(list);
     scanStep(state);
@@ -97,7 +102,7 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
       : from
           .choose(source, isCandidate, bytes, lastVersion)
           .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
-  // Cold items are evicted first, to free disk space for the others.
+  // Cold items are evicted first, to free disk space for the items that move out of memory.
   const victims = [
     ...choose(coldEvictor, databases.onDisk, coldExcessBytes),
     ...choose(evictor, databases.inMemory, excessBytes),
@@ -123,7 +128,10 @@ function scanStep(state: ReplicatedState): void {
   }
 }
 
-/** Scans `itemsMax` items, and the rest of those with the same hash as the last. Returns the work done, in items. */
+/**
+ * Scans `itemsMax` items, plus any further items that have the same hash as the last one. Returns the work done, in
+ * items.
+ */
 function scanDatabase(state: ReplicatedState, database: number, fromHash: number, itemsMax: number): number {
   const { rules, found, timestampMs } = state;
   const outliving: Uint8Array[] = [];
@@ -148,7 +156,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
       if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
-      // The scan is repeated after a hand-over.
+      // Keys that can't be changed now because of a hand-over are skipped. The scan is repeated after the hand-over.
       if (state.mayChange(database, found))
         outliving.push(copyBytes(found.keyBytes, found.keyStart, found.keyEnd));
       if (found.forest === null) work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);

@@ -1,7 +1,7 @@
 /**
  * Writes RESP2 and RESP3 replies, and encodes the state machine's results as such replies. Every `write…` function
- * appends one reply, or a reply's header, to a writer. Only strings allocate memory, and only errors and rare commands
- * use them.
+ * appends one reply, or a reply's header, to a writer. Only the functions that take strings allocate memory, and they
+ * are used only for errors and rare commands.
  */
 import {
   assert,
@@ -236,7 +236,7 @@ export class ResultEncoder {
   publish: Publish = () => undefined;
   /** Called when a script was sent without its text, and the shard didn't have it. */
   onScriptMissing = (): void => undefined;
-  /** Values and nulls in the result: the hits and misses of a read. */
+  /** The number of values and of nulls in the result. For a read, these are its hits and misses. */
   values = 0;
   nulls = 0;
 
@@ -356,7 +356,7 @@ export class ResultEncoder {
   private encodeFailure(w: ByteWriter, reader: ByteReader): Outcome {
     this.reason = reasonFromNumber(reader.u8());
     const detail = reader.string16();
-    reader.skip(4); // the leader's node: only for gRPC clients
+    reader.skip(4); // the leader's node id, which only gRPC clients use
     writeError(w, failureText(this.reason, detail));
     return outcomeOf(this.reason);
   }

@@ -10,7 +10,8 @@ import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '..
 import { putKey } from '../encoding/command-encoding.js';
 
 /**
- * The array index is stored on disk. `inherited` uses the next shorter prefix's policy, or else the cluster's policy.
+ * A rule's eviction policies. The array index is stored on disk. `inherited` uses the policy of the rule with the next
+ * shorter matching prefix, or else the cluster's policy.
  */
 const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile'] as const;
 export type RuleEviction = (typeof EVICTIONS)[number];
@@ -33,8 +34,8 @@ export interface RuleOptions {
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
   /**
-   * Whether to put back pops that a dead node left unsettled. If absent, it's inherited from the next shorter prefix,
-   * and defaults to false.
+   * Whether to put back pops that a dead node left unsettled. A rule also does this if a rule with a shorter matching
+   * prefix does. Default: false.
    */
   readonly redeliver?: boolean;
 }

@@ -14,11 +14,14 @@ import { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
 import type { RuleUsage } from './rule-usage.js';
 
-/** Pages visited in one call, each of about 40 items: enough to keep up with a client that pipelines its writes. */
+/**
+ * The maximum number of pages visited in one call, each with about 40 items. This is enough to keep up with a client
+ * that pipelines its writes.
+ */
 const PAGES_MAX = 512;
 /** The search stops after this many pages if it finds less than one item per page. */
 const SPARSE_PAGES_MAX = 128;
-/** Bounds the work of the log entry that evicts half of the sample. */
+/** The maximum sample size. It bounds the work of the log entry, which evicts up to half of the sample. */
 const SAMPLE_ITEMS_MAX = 4096;
 /** A sample is complete once it has this multiple of the bytes to evict, and at least `SAMPLE_ITEMS_MIN` items. */
 const SAMPLE_FACTOR = 8;
@@ -50,7 +53,7 @@ export class RuleEvictor {
     return this.ranking?.memoryBytes ?? 0;
   }
 
-  /** Whether the table has no item that may be evicted. */
+  /** Whether a search of the whole table has found no item that may be evicted. */
   get isExhausted(): boolean {
     return this.endsPassed >= WHOLE_SEARCH_ENDS;
   }

@@ -20,7 +20,10 @@ class DatabaseUsage {
   coldBytes = 0;
   coldItems = 0;
   countedTo = 0;
-  /** At most `countedTo`. It is reset to 0 when the rule's TTL is shortened. */
+  /**
+   * Items with lower hashes have had the rule's TTL applied. It is at most `countedTo`, and is reset to 0 when the TTL
+   * is shortened.
+   */
   scannedTo = 0;
 }
 
@@ -87,7 +90,7 @@ export class RuleUsage {
     this.advance(database, END_OF_HASHES);
   }
 
-  /** Call before `clear`. Returns a function that undoes it. */
+  /** Call this before `clear`. Returns a function that undoes the `clear`. */
   saveForUndo(database: number): () => void {
     const saved = { ...this.of(database) };
     return () => {

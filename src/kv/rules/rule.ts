@@ -6,8 +6,8 @@ import { RuleEvictor } from './rule-evictor.js';
 import { RuleUsage } from './rule-usage.js';
 
 /**
- * A rule that evicts or demotes may exceed its limit until the leader catches up. The overdraft is this fraction of the
- * limit. A small limit may be exceeded by as much as the limit itself, up to `OVERDRAFT_BYTES`. Both constants affect
+ * A rule that evicts or demotes may exceed its limit until the leader catches up. The allowed overdraft is this
+ * fraction of the limit, but at least `OVERDRAFT_BYTES`, and never more than the limit itself. Both constants affect
  * command results, so changing them requires a new cluster version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
@@ -40,7 +40,7 @@ export class Rule {
 
   constructor(
     readonly options: RuleOptions,
-    /** The rule with the longest prefix that this rule's prefix begins with. */
+    /** The rule with the next shorter prefix that also matches this rule's keys. */
     readonly parent: Rule | null,
     /** The rule with the same prefix that this one replaces. */
     former: Rule | null,
@@ -77,7 +77,10 @@ export class Rule {
     return Math.max(0, coldBytes - this.diskBytesMax);
   }
 
-  /** Whether another of this rule's keys may move to disk. A limit can therefore be exceeded by one key. */
+  /**
+   * Whether another of this rule's keys may move to disk. The key's size isn't considered, so the disk limit can be
+   * exceeded by one key.
+   */
   get hasDiskRoom(): boolean {
     const { diskBytesMax, parent } = this;
     if (diskBytesMax > 0 && this.usage.coldBytes >= this.ceilingOf(diskBytesMax)) return false;

@@ -98,7 +98,8 @@ export class ShardRules {
   /** The rule with the longest prefix that the key `bytes[start, end)` begins with. */
   match(bytes: Uint8Array, start: number, end: number): Rule | null {
     const { list } = this;
-    // Every prefix that matches the key is also a prefix of the last prefix that sorts at or before the key.
+    // Binary search for the last rule whose prefix sorts at or before the key. Every rule that matches the key is
+    // either that rule or one of its parents.
     let rule: Rule | null = null;
     let order = 0;
     for (let low = 0, high = list.length; low < high;) {
@@ -117,7 +118,10 @@ export class ShardRules {
     return rule;
   }
 
-  /** Whether these rules would change what a write does, or multiply its work, even if limits are suspended. */
+  /**
+   * Whether switching to these rules could change what a write does, or multiply its work, even with limits suspended.
+   * That is the case if they change a TTL or add the first cold tier.
+   */
   changesWrites({ rules }: RuleList): boolean {
     const timed = rules.filter(({ ttlMs }) => ttlMs > 0);
     return (
@@ -167,8 +171,8 @@ export class ShardRules {
   }
 
   /**
-   * The policy that a full shard uses to rank the items that rules make evictable, when the cluster's policy evicts
-   * nothing.
+   * The policy for ranking items when the shard is full and the cluster's policy is `none`. Only items that a rule
+   * allows to be evicted or demoted are then ranked.
    */
   get evictionPolicy(): EvictionPolicy {
     if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
@@ -192,7 +196,8 @@ export class ShardRules {
 
   /**
    * Call before `item` is stored. Caps its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`. `moved` is an
-   * item that the same command removes afterward. Only its key and value length are read.
+   * item that the same command removes afterward, as in a rename. Only the key and the value length of `moved` are
+   * read.
    */
   beforePut(shard: WrittenShard, item: StoredItem, moved: StoredItem | null): void {
     const { table, database, timestampMs: nowMs } = shard;

@@ -33,7 +33,7 @@ export interface DatabaseStats {
   readonly database: number;
   readonly items: number;
   readonly expiringItems: number;
-  /** The average of their expiries, in milliseconds since the epoch. */
+  /** The average expiry time of the expiring items, in milliseconds since the epoch. */
   readonly averageExpiryMs: number;
 }
 
@@ -46,7 +46,7 @@ export class Databases {
   private existing: Table[];
   /** Tables that the running transaction has replaced with empty tables, oldest first. */
   private readonly detached: Table[] = [];
-  /** Detached tables that frozen views still read after the commit. */
+  /** Detached tables whose transaction has committed, but that frozen views are still reading. */
   private retired: Table[] = [];
   private readonly digest = new Digest();
   /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
@@ -84,7 +84,7 @@ export class Databases {
     this.tables.forEach((table, database) => this.replace(database, table && new TieredTable(table, tier)));
   }
 
-  /** Null if the database has no cold items. */
+  /** The database's cold items, or null if it has none. */
   coldItemsOf(database: number): ColdItems | null {
     const table = this.tables[database];
     return table instanceof TieredTable && table.cold.itemCount > 0 ? table.cold : null;
@@ -144,8 +144,8 @@ export class Databases {
   }
 
   /**
-   * Empties a database, but keeps its items until `releaseDetached`. Returns a function that restores them. Later
-   * changes must be undone before it is called.
+   * Empties a database, but keeps its items until `releaseDetached`. Returns a function that restores them. All later
+   * changes must be undone before that function is called.
    */
   detach(database: number): () => void {
     const table = this.toWrite(database);
@@ -214,7 +214,7 @@ export class Databases {
     return true;
   }
 
-  /** A table that has a borrowed value; null if there is none. */
+  /** A table that still serves a value from its original buffer (`Table.isBorrowing`), or null if there is none. */
   get borrowingTable(): Table | null {
     for (const table of this.existing) if (table.isBorrowing) return table;
     return null;
@@ -322,8 +322,8 @@ export class Databases {
     for (let database = 1; database < DATABASE_COUNT && this.existing.length > 1; database++)
       this.dropIfEmpty(database);
     for (const table of this.existing) if (table.compact(itemsMax)) return true;
-    // This is called for only one of the shard's tables, because each call resumes the previous call's search for
-    // shared memory to release.
+    // `Table.maintain` also releases the memory that all tables share. Calling it on one table is enough, because each
+    // call resumes the previous call's search.
     return (this.existing[0] as Table).maintain(itemsMax);
   }
 
@@ -364,8 +364,9 @@ export interface FrozenPart {
 
 /**
  * A point-in-time view that iterates over all of a shard's databases in turn. Among the items in memory, database 0
- * comes last. That lets a replica that loads a snapshot compute database 0's item count, since the header has only the
- * total. Cold items follow, because they are slow to read and their view pins no memory while it waits.
+ * comes last. A snapshot's header has only the total item count, so this order lets the loader compute database 0's
+ * count. Cold items come after all items in memory, because they are slow to read and their view pins no memory while
+ * it waits.
  */
 export class FrozenDatabases implements FrozenItems {
   private index = 0;

@@ -22,7 +22,7 @@ export class HandOverState {
   isPrepared = false;
   /** The received data is incomplete, so the attempt can't commit. */
   isBroken = false;
-  /** The number of `receive` commands of this attempt. */
+  /** The number of `receive` commands applied in this attempt. */
   receivedCount = 0;
   /** The highest version that a source has used. */
   versionFloor = 0;
@@ -38,10 +38,10 @@ export class HandOverState {
    */
   areStraysUncounted = false;
   dropDatabase = 0;
-  /** Null until the first step in that database. */
+  /** The progress of dropping strays in `dropDatabase`. Null until the first step in that database. */
   dropWalk: HashWalk | null = null;
 
-  /** False for nearly all of a shard's life. */
+  /** Whether a hand-over currently affects the shard. This is false for nearly all of a shard's life. */
   get isActive(): boolean {
     return this.isSealed || this.isBroken || this.isDropping || this.receivedCount > 0;
   }

@@ -1,5 +1,5 @@
 /**
- * Detects requests that use keys from several slots together, and maintains the shard's record of them
+ * Detects requests that use keys from several slots together, and records such keys in the shard as *links*
  * (base/linked-keys.ts).
  *
  * A request that is already covered by the record allocates nothing. None of this is charged to the work budget,
@@ -30,8 +30,9 @@ const FIRST_BYTES = bytesMatching(/\w/);
 const LATER_BYTES = bytesMatching(/[\w.@/:-]/);
 
 /**
- * An immutable record of links. It has one link per first key segment, and at most one link without a prefix per
- * database. Links only ever widen, so each recorded request stays within a single link.
+ * An immutable record of links. It has one link for each first segment of a key name (the part up to the first colon),
+ * and at most one link without a prefix per database. A link's prefix only ever gets shorter, so the keys of each
+ * recorded request stay within a single link.
  */
 export class KeyLinks {
   readonly digest = new Digest();
@@ -53,14 +54,18 @@ export class KeyLinks {
     return new KeyLinks(list);
   }
 
-  /** Whether a recently renewed link includes the keys of these databases that begin with `bytes[0, length)`. */
+  /**
+   * Whether a recently renewed link covers all keys that begin with `bytes[0, length)` in `databases`, which is a bit
+   * mask.
+   */
   includes(databases: number, bytes: Uint8Array, length: number, nowMs: number): boolean {
     const { list } = this;
     for (let i = 0; i < list.length; i++) {
       const link = list[i] as LinkedKeys;
       const { prefix } = link;
       if (prefix.length > length || (databases & ~link.databases) !== 0) continue;
-      // While there is space, a prefix needs its own link, because that link must outlast the wider link.
+      // While the record has space, keys with a prefix get their own link even if a link without a prefix covers them.
+      // Their own link must remain after that wider link has expired.
       if (prefix === '' && length > 0 && list.length <= LINKED_PREFIXES_MAX) continue;
       let at = 0;
       while (at < prefix.length && prefix.charCodeAt(at) === bytes[at]) at++;
@@ -100,7 +105,10 @@ function commonPrefix(a: string, b: string): string {
 export class UsedKeys {
   /** Whether the request needs all its keys in one shard. */
   isTracking = false;
-  /** The request names no keys, so it reaches the shard that holds them only if they have a placement. */
+  /**
+   * Set for a script that declares no keys. It is routed to the shard that holds its keys only if those keys have a
+   * placement.
+   */
   needsPlacement = false;
   private slot = NO_KEY_YET;
   private spansSlots = false;
@@ -145,7 +153,10 @@ export class UsedKeys {
     this.databases |= 1 << database;
   }
 
-  /** Finishes the request. Returns its link, unless its keys were all in one slot or `known` already has the link. */
+  /**
+   * Finishes the request and returns its link. Returns null if its keys were all in one slot, or if `known` already has
+   * the link.
+   */
   end(known: KeyLinks, nowMs: number): LinkedKeys | null {
     this.isTracking = false;
     if (!this.spansSlots) return null;

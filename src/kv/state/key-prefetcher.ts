@@ -1,15 +1,19 @@
 /**
  * Loads the table memory for the next few keys into the CPU cache (docs/decisions/0099-prefetching.md).
  *
- * A lookup misses the cache in the index and again at the item, and each miss stalls the CPU. When the same memory is read for
- * many keys in one tight loop, the misses overlap. Prefetching never changes a result: a wrong guess only costs time.
+ * A lookup misses the cache in the index and again at the item, and each miss stalls the CPU. When this memory is read
+ * for many keys in one tight loop, the misses overlap. Prefetching never changes a result: a wrong guess only costs
+ * time.
  */
 import { EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { isCall, operandsAt } from '../encoding/command-encoding.js';
 import type { KeyHasher } from '../table/hashing.js';
 import type { Table } from '../table/table.js';
 
-/** The maximum number of keys in one round. Their memory must stay in the cache until they are looked up. */
+/**
+ * The maximum number of keys that are prefetched together, in one round. Their memory must stay in the cache until they
+ * are looked up.
+ */
 export const PREFETCHED_KEYS_MAX = 32;
 /** With fewer keys, too few misses overlap to pay for the extra pass. */
 export const PREFETCHED_KEYS_MIN = 4;
@@ -19,13 +23,13 @@ const KEY_BYTES_MAX = 256;
 const CALL_HEAD_BYTES = 6;
 
 export class KeyPrefetcher {
-  /** The keys of this round are in these bytes, in ascending order. */
+  /** The buffer that holds this round's keys. The keys are added in the order of their offsets. */
   private bytes: Uint8Array = EMPTY_BYTES;
   private readonly starts: number[] = [];
   private readonly ends: number[] = [];
   private readonly hashes: number[] = [];
   private count = 0;
-  /** The first key that lookups have not passed yet. */
+  /** The index of the first key that no lookup has passed yet. */
   private next = 0;
 
   constructor(private readonly hasher: KeyHasher) {}

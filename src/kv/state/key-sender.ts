@@ -45,14 +45,14 @@ const CHANGES_BYTES_MAX = 1024 * 1024;
 /** Reading a cold item costs as much as reading this many in-memory items. */
 const COLD_WORK = 32;
 
-/** The sender gives up when this many bytes are queued, or when no batch is read within the timeout defined below. */
+/** The sender gives up when this many bytes are queued, or when no batch has been read for `IDLE_MS_MAX`. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 const IDLE_MS_MAX = 60_000;
 const QUEUE_CHUNK_BYTES = 64 * 1024;
 
 /**
- * The sender keeps the last version that it sent of a collection if the collection uses at least this much
- * memory, or if it changed during the copy.
+ * The sender keeps the version of a collection that it sent last, so that it can later send only the differences. It
+ * does this if the collection uses at least this much memory, or if the collection changed during the copy.
  */
 const BASE_BYTES_MIN = 64 * 1024;
 const BASES_MAX = 65_536;
@@ -119,8 +119,8 @@ export class KeySender {
    */
   private readonly tally = new Tally();
   /**
-   * The current entry's updates to the tally, in case it is rolled back. Each is a change, database, old version and
-   * new version.
+   * The current entry's updates to the tally, kept in case they are rolled back. Each update is four numbers: the
+   * change's version, the database, and the item's old and new versions.
    */
   private readonly counted: number[] = [];
 
@@ -131,7 +131,10 @@ export class KeySender {
   private readonly largeKeys: KeyName[] = [];
   /** The target's current version of some large collections, by hash. */
   private readonly bases = new Map<number, KeptCollection>();
-  /** The hashes of long strings that were sent as a change, and those that have changed again since. */
+  /**
+   * `resentHashes` has the hashes of long strings that were sent as a change. `postponed` has the strings that have
+   * changed again since.
+   */
   private readonly resentHashes = new Set<number>();
   private readonly postponed = new Map<number, KeyName>();
   /** Set if the last batch had no space for new keys. */
@@ -143,7 +146,7 @@ export class KeySender {
   private batch: Uint8Array | null = null;
   private token = 0;
   private previousToken = 0;
-  /** Null until the first entry after the last read. */
+  /** The timestamp of the first entry after the last read of a batch. Null until that entry is applied. */
   private idleSinceMs: number | null = null;
 
   constructor(
@@ -342,7 +345,7 @@ export class KeySender {
       } else putItem(copy.out, database, item);
       return !copy.isFull;
     });
-    // Empty stripes also take time.
+    // Charge for the step itself, because the walk takes time even where it finds no items.
     copy.workLeft -= COLD_WORK;
   }
 
@@ -377,7 +380,7 @@ export class KeySender {
     else endRecord(lane.out, beginRecord(lane.out, RecordKind.remove, database, key, 0, key.length));
   }
 
-  /** Returns false if the changed string has to be sent now. */
+  /** Postpones sending a long string that keeps changing. Returns false if the string has to be sent now. */
   private postpone(name: KeyName): boolean {
     const { resentHashes, postponed } = this;
     const { database, hash, key } = name;
@@ -414,7 +417,7 @@ export class KeySender {
   }
 }
 
-/** Never 0. */
+/** A batch's token, which is never 0. */
 function tokenOf(batch: Uint8Array): number {
   const digest = new Digest();
   digest.ofRecord(batch, 0, batch.length);
@@ -461,7 +464,7 @@ function putItem(w: ByteWriter, database: number, item: Item): void {
 
 /** Sends one version of a large collection, as edits to the target's version. It uses one record in each batch. */
 class Transfer implements TreeEdits {
-  /** The key has changed again, and has to be queued when this version is complete. */
+  /** Set if the key has changed again. It then has to be queued once this version has been sent completely. */
   isOutdated = false;
   private readonly steps = this.run();
   private isNew: boolean;
@@ -521,7 +524,7 @@ class Transfer implements TreeEdits {
   }
 
   shouldPause(records: number): boolean {
-    // A record costs much less than an item.
+    // Comparing one of a tree's records costs much less than sending an item.
     this.lane.workLeft -= records / 4;
     return this.lane.isFull;
   }

@@ -3,7 +3,7 @@
  * is replicated state. It is a cache that is invisible to clients: SCRIPT EXISTS and SCRIPT FLUSH don't touch it.
  *
  * A script is kept for at least `SCRIPT_KEPT_MS` of log time after it is stored or renewed. Nodes rely on this when
- * they omit its text. After that, it may be dropped to free space for another script.
+ * they omit its text. After that time, the script may be dropped to free space for another script.
  *
  *   snapshot: 20 bytes digest | u64 renewedMs | u32 length | text
  */
@@ -19,14 +19,14 @@ export const SCRIPT_LIMITS = { scriptKeptMs: SCRIPT_KEPT_MS, storedScriptsMax: S
 
 interface StoredScript extends Script {
   readonly renewedMs: number;
-  /** The hash of digest and text. */
+  /** A hash over the script's digest and text, for the state hash. */
   readonly hash: { readonly a: number; readonly b: number };
 }
 
 export class ScriptTable {
   /** Bytes of all texts. */
   bytes = 0;
-  /** The sum of the scripts' hashes, in two lanes. */
+  /** The sum of the scripts' hashes, as two 32-bit lanes (see `Digest`). */
   sumA = 0;
   sumB = 0;
   /** Ordered by renewal time. */
@@ -44,7 +44,7 @@ export class ScriptTable {
   store(digest: string, text: Uint8Array | null, nowMs: number): boolean {
     const known = this.scripts.get(digest);
     if (known !== undefined) {
-      // SHA-1 collisions can be constructed.
+      // Compare the texts too, because a client could construct a SHA-1 collision.
       if (text !== null && !equalBytes(text, known.text)) return false;
       this.remove(known);
       this.add({ ...known, renewedMs: nowMs });

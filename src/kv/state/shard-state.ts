@@ -82,7 +82,10 @@ export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
 const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
-/** Undoing a flush needs an empty table and each rule's usage, which take about this many bytes per step charged. */
+/**
+ * To undo a flush, a request needs memory for an empty table and for a copy of each rule's usage. That memory is
+ * estimated as this many bytes for each step that the flush costs.
+ */
 const UNDO_BYTES_PER_STEP = 8;
 /** A table that is kept for an undo holds a whole segment, however few items it has. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
@@ -124,11 +127,14 @@ export class ShardState {
   countsUses = false;
   /** Records every change before it is made, except while a snapshot is being loaded. Not part of the state. */
   feed = new ChangeFeed(NO_FEED);
-  /** Items from feed events before this version may have moved to other databases since. Not part of the state. */
+  /**
+   * The version of the last SWAPDB. Items from earlier feed events may since have moved to other databases. Not part of
+   * the state.
+   */
   swapVersion = 0;
   /** Samples key usage. Null while sampling is off. Not part of the state. */
   sampler: KeySampler | null = null;
-  /** Not part of the state. */
+  /** Versions of collections that are being copied from this replica. Not part of the state. */
   readonly keptVersions = new KeptVersions();
   /**
    * Whether a client is waiting on this replica for the running command. Only that replica's sampler counts the
@@ -139,8 +145,8 @@ export class ShardState {
   isReading = false;
 
   /**
-   * Set once a command pops from a collection. The command may have to store something to do so, as LMOVE does, and may
-   * exceed memory limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
+   * Set once a command pops from a collection. Such a command may also store data, as LMOVE does, and may then exceed
+   * memory limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
    */
   isDraining = false;
   /** The result of the last successful `find`, or the current item during a table scan. */
@@ -266,7 +272,7 @@ export class ShardState {
     return this.handOver.mayHaveStrays && !hasKey(this.ownership, database, keyBytes, keyStart, keyEnd);
   }
 
-  /** Whether the running attempt hands the item's key to this shard. */
+  /** Whether the running hand-over attempt moves the item's key to this shard. */
   isIncoming(database: number, item: StoredItem): boolean {
     const { next } = this.ownership;
     const { keyBytes, keyStart, keyEnd } = item;
@@ -288,7 +294,10 @@ export class ShardState {
     this.handOver.isSealed = true;
   }
 
-  /** Commits or aborts the running attempt, if there is one. The epoch must be higher than the current epoch. */
+  /**
+   * Applies a new ownership, which commits or aborts any running hand-over attempt. Its epoch must be higher than the
+   * current epoch.
+   */
   setOwnership(ownership: Ownership): void {
     const { handOver, ownership: former } = this;
     const gainsKeys = !containsKeys(former, ownership);
@@ -359,8 +368,8 @@ export class ShardState {
 
   /**
    * Finds the item with this key, unless it is expired. If the item is live in the applied state but expired at `nowMs`
-   * (the leader's clock), this sets `needsTime`, and the read must wait until the log's time reaches `nowMs`. Otherwise
-   * a later leader with a slower clock could return an item that this read reported as expired.
+   * (the leader's clock), this sets `needsTime`, and the read must wait until the log's time reaches `nowMs`. Without
+   * that wait, a later leader with a slower clock could return an item that this read reported as expired.
    *
    * For a cold value, only the length is loaded until `loadFound` is called, so that the caller can charge for the read
    * first.
@@ -492,7 +501,8 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, EventName.ofKind);
-    // A large item has its own buffer, which is never written to after the item is replaced.
+    // The table may borrow a large value, because it has its own buffer, which is never written to after the item is
+    // replaced.
     found.isValueRetainable = this.table.canEdit(found);
     this.chargeWrite(found);
     this.table.putAtLookup(found);
@@ -576,8 +586,8 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // Other shards may apply their part of the SWAPDB too late, and a shard can't swap only the keys that it has taken
-    // over.
+    // A swap breaks any running hand-over attempt. The other shards may apply their part of the SWAPDB too late, and a
+    // shard can't swap only the keys that it has taken over.
     this.handOver.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);
@@ -636,8 +646,8 @@ export class ShardState {
   }
 
   /**
-   * Publishes the changes that were not rolled back in the change feed. Returns false if it paused, and must be called
-   * again.
+   * Publishes the changes that weren't rolled back to the change feed. Returns false if it paused, in which case it
+   * must be called again.
    */
   commit(): boolean {
     const { journal, work } = this;

@@ -93,8 +93,8 @@ export class ShardTransactions {
   }
 
   /**
-   * The result is reliable only while a participant still has its part, because the commit record is dropped after
-   * that.
+   * Whether this shard, as the home shard, has committed the transaction. The result is reliable only while some
+   * participant still has its prepared part, because the commit record is dropped once all participants have finished.
    */
   isCommitted(id: TransactionId): boolean {
     return this.records.has(transactionKeyOf(id));
@@ -105,7 +105,7 @@ export class ShardTransactions {
     return this.hasLocks && this.locks.blocksKey(lockOf(hash), false);
   }
 
-  /** Copies the part, replacing any earlier part of the same transaction. */
+  /** Stores a copy of the part and locks its keys. It replaces any earlier part of the same transaction. */
   prepare(prepared: PreparedPart): void {
     const { locks, keyNames, part } = prepared;
     const w = new ByteWriter(128 + 4 * locks.length + part.length);

@@ -75,7 +75,10 @@ const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
-/** Each cold item needs a disk read, and nothing else runs while a chunk is being built. */
+/**
+ * The maximum number of cold items in a chunk. Each needs a disk read, and nothing else runs while a chunk is being
+ * built.
+ */
 const CHUNK_COLD_ITEMS_MAX = 512;
 
 /** Reads a frozen view of the state while the state continues to change. */
@@ -403,7 +406,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   /**
    * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
-   * backups. The rule usage in the header doesn't include the cold tier's figures, so they are counted here.
+   * backups. The rule usage in the header doesn't say which items are cold, so cold items are counted here.
    */
   protected addItem(state: ShardState, item: Item): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);

@@ -12,8 +12,8 @@ import { chargeOfRecord, ForestWalk, Summary, type Forest } from '../table/tree.
 import type { ShardState } from './shard-state.js';
 
 /**
- * Leaves the hash in the digest's two lanes. This takes constant time, because item and session digests are kept as
- * running sums.
+ * Computes the state's hash into `digest.a` and `digest.b`. This takes constant time, because item and session digests
+ * are kept as running sums.
  */
 export function hashState(state: ShardState, digest: Digest): void {
   digest.begin();
@@ -139,7 +139,7 @@ export class StateHashHistory {
   }
 }
 
-/** Both lanes as 16 hex digits. */
+/** Formats the two 32-bit halves of a hash as 16 hex digits. */
 export function hashText(a: number, b: number): string {
   return hex32(a) + hex32(b);
 }
@@ -151,7 +151,7 @@ function hex32(value: number): string {
 /** These limits keep a step to a few tenths of a millisecond. */
 const STEP_BYTES_MAX = 16 * DIGEST_BLOCK_BYTES;
 const STEP_ITEMS_MAX = 256;
-/** Hashing a record costs about as much as hashing this many more bytes. */
+/** The fixed cost of hashing one record, expressed in bytes hashed. */
 const RECORD_COST_BYTES = 48;
 
 /**

@@ -24,14 +24,17 @@ import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '.
  * offset in its page.
  */
 const PAGE_BYTES = 512 * 1024;
-/** A larger page isn't kept between requests. */
+/** A page whose buffer has grown beyond this size isn't kept between requests. */
 const KEPT_BYTES_MAX = 64 * 1024;
 const INITIAL_BYTES = 256;
 /** The cost of saving a change, and then committing or undoing it. */
 const CHANGE_STEPS = 50;
 /** The size of a record, excluding its key and value but including its entry in `starts`. */
 const RECORD_BYTES = 64;
-/** The cost of keeping a collection's trees, which makes the next change copy a path of pages. */
+/**
+ * The cost of saving a collection's trees. They are then shared, so the next change has to copy the pages from the root
+ * to a leaf.
+ */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
 
@@ -111,7 +114,8 @@ export class UndoJournal {
       this.forests.push(item.forest.clone());
       state.work.spend(FOREST_STEPS, FOREST_BYTES);
     } else if (length > SMALL_BYTES_MAX && !item.isCold) {
-      // A large item has its own buffer, which is never written to after the item is replaced.
+      // No copy is needed, because a large item has its own buffer, which is never written to after the item is
+      // replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
       // The steps pay for the copy that an undo makes.
@@ -182,8 +186,8 @@ export class UndoJournal {
   }
 
   /**
-   * Records the oldest uncommitted change in the feed. Returns false if none was left, in which case the journal is now
-   * empty.
+   * Records the oldest uncommitted change in the feed. Returns false if no change was left, in which case the journal
+   * is now empty.
    */
   commitNext(): boolean {
     const start = this.starts[this.committedCount++];

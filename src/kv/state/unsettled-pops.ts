@@ -1,6 +1,7 @@
 /**
- * Pops under a `redeliver` rule whose replies may not have reached their clients (docs/decisions/0106-kept-replies.md).
- * A pop stays here until the client's node settles it or asks to put it back, or until the leader redelivers it.
+ * Pops whose replies may not have reached their clients. They are recorded only for keys that have a `redeliver` rule
+ * or are in a database that is placed as a queue (docs/decisions/0106-kept-replies.md). A pop stays here until the
+ * client's node settles it or asks to put it back, or until the leader redelivers it.
  *
  * A pop is *stranded* if it had to be undone while its key was sealed or in another shard. The leader's node then sends
  * its elements to the key's owner, and settles the pop (gateway/stranded-pops.ts).
@@ -41,7 +42,7 @@ export interface SessionPops {
 }
 
 export class UnsettledPops {
-  /** Sum of the digests of all pops and all `heardAt`, in two lanes. */
+  /** The sum of the digests of all pops and of each session's `heardAt`, as two 32-bit lanes (see `Digest`). */
   sumA = 0;
   sumB = 0;
   bytes = 0;

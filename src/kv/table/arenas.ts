@@ -7,17 +7,20 @@ import { assert, EMPTY_BYTES, must } from '../../base/index.js';
 export const SEGMENT_BITS = 16;
 /** Don't write `2 ** SEGMENT_BITS`. V8 would represent it as a double, along with every offset computed from it. */
 export const SEGMENT_BYTES = 1 << SEGMENT_BITS;
-/** 33 MiB. See `SegmentArenas` for the reason. */
+/** The number of slots in an arena, which makes it 33 MiB. See `SegmentArenas` for the reason. */
 const ARENA_SLOTS = 528;
 /** The number of dropped tables' slots that one `reclaimRetired` call frees. This takes microseconds. */
 const RECLAIMED_SLOTS = 64;
-/** An arena is evacuated when more than this share of its physical memory is unused, and at least `WASTE_BYTES_MIN`. */
+/**
+ * An arena is evacuated when the unused part of its physical memory exceeds this share and is at least
+ * `WASTE_BYTES_MIN`.
+ */
 const WASTE_SHARE = 1 / 256;
 const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
 /**
  * While tables are being written to, this many free slots plus a sixteenth of the used slots are kept, since they will
- * be needed soon. An evacuation also occupies an extra arena until the old one is garbage collected, so a smaller gain
- * isn't worth it.
+ * be needed soon. Releasing fewer slots wouldn't pay off, because an evacuation occupies an extra arena until the old
+ * one is garbage collected.
  */
 const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
 const BUSY_FREE_SHARE = 1 / 16;
@@ -69,23 +72,31 @@ export class SegmentArenas {
   private quietCalls = 0;
   /** Slots of dropped tables that are not freed yet. */
   private readonly retired: (SlotHolder | null)[][] = [];
-  /** The search for an arena to evacuate: how many are left to check, and the one with the most waste so far. */
+  /**
+   * The state of the search for an arena to evacuate: how many arenas are left to check, and the arena with the most
+   * waste so far.
+   */
   private search: { left: number; most: Arena | null; share: number } | null = null;
-  /** False if the last search found no waste, and no slot was allocated, freed or shrunk since it began. */
+  /**
+   * False if the last search found no waste, and no slot has been allocated, freed or shrunk since that search began.
+   */
   private mayHaveWaste = false;
-  /** Buffers for the next arenas; null unless `growInBulk` is on. They were never written to, so they take no physical memory. */
+  /**
+   * Buffers for the next arenas, or null unless `growInBulk` is on. They were never written to, so they take no
+   * physical memory.
+   */
   private reserve: ArrayBuffer[] | null = null;
 
   /**
-   * Used during node startup. V8 marks its whole heap whenever buffers have grown by 64 MiB, but only once for buffers
-   * that are created together. While this is on, each growth doubles the number of buffers, which blocks the event loop
-   * for longer.
+   * Turns bulk allocation of arenas on or off. It is used during node startup. V8 marks its whole heap whenever buffers
+   * have grown by 64 MiB, but only once for buffers that are created together. So while this is on, the number of
+   * buffers is doubled whenever they run out. The cost is that each such step blocks the event loop for longer.
    */
   growInBulk(isOn: boolean): void {
     this.reserve = isOn ? [] : null;
   }
 
-  /** Gives the holder a slot. Not zeroed. */
+  /** Gives the holder a slot. The slot's bytes aren't zeroed. */
   allocate(holder: SlotHolder): void {
     this.quietCalls = 0;
     this.allocateSlot(holder);
@@ -170,8 +181,8 @@ export class SegmentArenas {
     if (this.evacuating === null) {
       const choice = this.choose();
       if (choice !== 'chosen') return choice === 'looking';
-      // This table is idle, but other tables may be busy, and then old arenas would pile up until the garbage collector
-      // runs.
+      // The calling table is idle, but other tables may be busy. Evacuating then would make dropped arenas pile up
+      // until the garbage collector runs, so wait until all tables are idle.
       if (this.quietCalls < QUIET_CALLS) {
         this.evacuating = null;
         return true;
@@ -354,7 +365,7 @@ export class FramePool {
     return this.at(Math.floor(frame / SLOT_FRAMES)).words;
   }
 
-  /** Returns the number of a free frame. Not zeroed. */
+  /** Allocates a frame and returns its number. The frame's bytes aren't zeroed. */
   allocate(owner: FrameOwner): number {
     const number = this.open.at(-1) ?? this.makeSlot();
     const slot = this.at(number);

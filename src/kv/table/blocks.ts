@@ -36,7 +36,7 @@ class Slot implements SlotHolder {
 
 interface BlockSize {
   readonly bytes: number;
-  /** All but the last one are full. */
+  /** The slots that hold blocks of this size. All but the last slot are full. */
   readonly slots: Slot[];
 }
 
@@ -44,8 +44,8 @@ const slots: (Slot | null)[] = [];
 const freeSlotNumbers: number[] = [];
 
 /**
- * Indexed by bytes / `SIZE_STEP_BYTES`. There are at least eight sizes per doubling, and each size fills a slot almost
- * exactly.
+ * The block size to use for a request, indexed by its bytes / `SIZE_STEP_BYTES`. There are at least eight sizes per
+ * doubling, and a whole number of blocks of each size fills a slot almost exactly.
  */
 const SIZES: BlockSize[] = [];
 for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {

@@ -41,12 +41,12 @@ const HASH_COUNT = 2 ** 32;
  * items.
  */
 const DUE_ITEMS_MAX = 256;
-/** Memory is released once per this many writes, which copies at most one segment. */
+/** Memory is released once per this many writes. Each such step copies at most one segment. */
 const RECLAIM_WRITES = 64;
 
 /**
- * An item that was overwritten after n versions is likely to be overwritten again after about n more, so its version
- * field is sized for twice that distance.
+ * An item that was overwritten n versions after its last write is likely to be overwritten again after about n more. So
+ * its version field is made wide enough for this multiple of n.
  */
 const AHEAD_RATIO = 2;
 /** The value of `lookupSlot` if the table has changed since the last `find`. */
@@ -58,13 +58,16 @@ const PREFETCHED_ITEM_BYTES = 192;
 const prefetchedPositions = new Uint32Array(128);
 
 /**
- * A load indexes this many items at a time, in about a millisecond. Copying items pushes the index out of the CPU
- * cache, so indexing each item immediately would miss the cache every time.
+ * Loading a snapshot adds items to the index in batches of this size, which take about a millisecond each. Copying
+ * items pushes the index out of the CPU cache, so indexing each item immediately would miss the cache every time.
  */
 const UNINDEXED_ITEMS_MAX = 16_384;
 const PREFETCHED_PAGES = 32;
 
-/** Items that `load` has stored, but not indexed yet. Both arrays hold signed integers, which the engine doesn't box. */
+/**
+ * Items that `load` has stored, but not indexed yet. Both arrays hold signed integers, which V8 stores without
+ * allocating.
+ */
 class UnindexedItems {
   readonly hashes: number[] = [];
   readonly positions: number[] = [];
@@ -80,12 +83,12 @@ export class CompactTable implements Table {
   itemCount = 0;
   contentBytes = 0;
   expiringCount = 0;
-  /** Sum of the expiries in whole seconds, which is exact for any number of items. */
+  /** The sum of the expiry times. It is kept in whole seconds so that it stays exact for any number of items. */
   private expirySeconds = 0;
   /** The sums of the items' digests, excluding the items in `unsummed` and `borrowing`. */
   private lanes = { a: 0, b: 0 };
   private readonly unsummed = new DeferredDigests();
-  /** Positions of the items whose values are borrowed. */
+  /** Positions of the items whose values are still served from their original buffers (`BorrowedValue`). */
   private readonly borrowing = new Set<number>();
 
   /** A scratch view for the table's own use. */
@@ -107,8 +110,8 @@ export class CompactTable implements Table {
   private cleared: SegmentStore[] = [];
   private readonly digest = new Digest();
   /**
-   * For items that are replaced or removed. It is a separate digest because each digest caches a view of the last
-   * buffer it read.
+   * The digest for items that are replaced or removed. It is separate from `digest` because each digest caches a view
+   * of the last buffer it read.
    */
   private readonly oldDigest = new Digest();
 
@@ -249,7 +252,8 @@ export class CompactTable implements Table {
   }
 
   canEdit(item: Item): boolean {
-    // Don't check the position, because a small item is stored as a large item when this replica has no free segment.
+    // Check the size instead of the position, which can differ between replicas. A replica with no free segment stores
+    // a small item as a large item.
     return contentBytesOf(item) > SMALL_BYTES_MAX && item.type === STRING_TYPE;
   }
 
@@ -480,7 +484,7 @@ export class CompactTable implements Table {
     return bytes;
   }
 
-  /** Number of items that compaction has moved. */
+  /** The number of items that compaction has moved. */
   get movedItems(): number {
     return this.compaction.movedItems;
   }
@@ -601,7 +605,7 @@ export class CompactTable implements Table {
 
   private split(): void {
     const { index, duePages } = this;
-    // A split hashes the key of every item in the page.
+    // Prefetch the page's items, because a split hashes each item's key.
     index.openPage(index.directory.splitPage);
     const count = Math.min(index.count, prefetchedPositions.length);
     for (let slot = 0; slot < count; slot++) prefetchedPositions[slot] = index.positionAt(slot);
@@ -634,8 +638,8 @@ export class CompactTable implements Table {
   }
 
   /**
-   * Adds the page's expired items to `found`, up to a total of `countMax`, and makes the page's bound exact. Returns
-   * the page's item count.
+   * Adds the page's expired items to `found`, up to a total of `countMax`, and records the page's exact earliest expiry
+   * in `duePages`. Returns the page's item count.
    */
   private lookForDue(page: number, nowMs: number, countMax: number, found: ItemRef[]): number {
     const { index, store, scratch, hasher } = this;
@@ -677,7 +681,10 @@ export class CompactTable implements Table {
     );
   }
 
-  /** A scan hashes a whole page to visit even one item, so large items, whose keys may be long, cache their hashes. */
+  /**
+   * The hash of the item's key. Large items, whose keys may be long, cache their hashes, because a scan hashes a whole
+   * page to visit even one item.
+   */
   private hashAt(position: number, view: Item): number {
     const large = position >= LARGE_FROM ? this.store.large.at(position - LARGE_FROM) : null;
     if (large !== null && large.keyHash >= 0) return large.keyHash;
@@ -743,14 +750,17 @@ class FrozenTable implements FrozenItems {
   }
 }
 
-/** Garbage that is allowed on top of an eighth of the live bytes, so that a small table isn't compacted constantly. */
+/**
+ * The bytes of garbage that are allowed in addition to an eighth of the live bytes, so that a small table isn't
+ * compacted constantly.
+ */
 const SLACK_BYTES = SEGMENT_BYTES / 4;
 const BUSY_SHARE = 1 / 8;
 const IDLE_BEGIN_SHARE = 1 / 32;
 const IDLE_END_SHARE = 1 / 256;
 /**
- * The compaction work limit per write. It is more than the write's own garbage requires, and takes far less than a
- * millisecond.
+ * The limits for the compaction work per write. They allow more work than is needed to reclaim the write's own garbage,
+ * but it still takes far less than a millisecond.
  */
 const STEP_ITEMS_MAX = 64;
 const STEP_BYTES_MAX = 64 * 1024;
@@ -764,7 +774,7 @@ const STEP_BYTES_MAX = 64 * 1024;
  * A segment pinned by a frozen view is never a victim, since it couldn't be freed.
  */
 class Compaction {
-  /** Number of items moved; tests measure work by it. */
+  /** The number of items moved so far. Tests use it to measure work. */
   movedItems = 0;
   /** The segment that is being emptied, and the offset that was reached. */
   private victim: Segment | null = null;
@@ -803,7 +813,7 @@ class Compaction {
     this.victim = null;
   }
 
-  /** Visits at most `itemsMax` items of the victim; false when there is no segment to empty. */
+  /** Compacts at most `itemsMax` items of the victim. Returns false if there is no segment to empty. */
   private run(itemsMax: number, bytesMax: number): boolean {
     if (this.victim === null) {
       this.victim = this.store.takeVictim();

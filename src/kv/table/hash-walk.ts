@@ -1,9 +1,9 @@
 /**
  * A resumable walk over a table's items, for copying or removing many of them.
  *
- * The index has the same number of pages for each part of the hash space, so filling or emptying a table in hash order
- * would leave most items in a few huge pages. To avoid this, the hashes are divided into stripes, which are visited in
- * bit-reversed order. The order depends only on the items, never on the table's layout.
+ * The index divides the hash space evenly into pages, and their number depends on the total item count. So filling or
+ * emptying a table in hash order would leave most items in a few huge pages. To avoid this, the hashes are divided into
+ * stripes, which are visited in bit-reversed order. The order depends only on the items, never on the table's layout.
  */
 import type { Item } from './item.js';
 import type { Table } from './table.js';
@@ -18,7 +18,7 @@ const STRIPE_COST_ITEMS = 32;
 export class HashWalk {
   constructor(
     readonly stripeBits: number,
-    /** From 0 to 2^32. Items at lower positions have been visited. */
+    /** The walk's progress, from 0 to 2^32. An item has been visited if `reorder(hash)` is below this value. */
     public position = 0,
   ) {}
 

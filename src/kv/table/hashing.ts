@@ -47,7 +47,7 @@ export class KeyHasher {
     return this.hash32(bytes, start, end) >>> 0;
   }
 
-  /** The same bits as a signed integer, which the engine doesn't box. */
+  /** The same hash as a signed integer, which V8 can pass around without allocating. */
   hash32(bytes: Uint8Array, start: number, end: number): number {
     let v0 = this.k0;
     let v1 = this.k1;
@@ -103,7 +103,7 @@ export class KeyHasher {
 export const DIGEST_BLOCK_BYTES = 4096;
 /** Shorter fields are read byte by byte, because each may be in a different buffer that would need a new `DataView`. */
 const VIEW_BYTES_MIN = 16;
-/** For fewer bytes, merging the four sums of `stripes` would cost more than they save. */
+/** The minimum length for using `stripes`. For fewer bytes, merging its four sums would cost more than they save. */
 const STRIPED_BYTES_MIN = 64;
 /** The digest's multipliers: xxHash32's primes. They are exported because the bundler inlines only exported constants. */
 export const PRIME_A = 0x9e3779b1;
@@ -113,13 +113,13 @@ export const PRIME_D = 0x27d4eb2f;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
 /**
- * Computes item digests, which replicas sum to compare their states. A digest is two 32-bit lanes over the key, value,
- * version and expiry. The sum of all digests (mod 2^32 in each lane) doesn't depend on their order, so it can be
- * updated as items are added and removed. It detects bugs and bit rot, but doesn't protect against an attacker.
- * Checkpoints contain the sum, so changing the digest requires a new checkpoint format.
+ * Computes item digests, which replicas sum to compare their states. A digest is a hash of the key, value, version and
+ * expiry. It consists of two 32-bit words, called lanes. The sum of all digests (mod 2^32 in each lane) doesn't depend
+ * on their order, so it can be updated as items are added and removed. It detects bugs and bit rot, but doesn't protect
+ * against an attacker. Checkpoints contain the sum, so changing the digest requires a new checkpoint format.
  */
 export class Digest {
-  /** The two lanes, as signed 32-bit integers (which the engine doesn't box). */
+  /** The two lanes, as signed 32-bit integers, which V8 stores without allocating. */
   a = 0;
   b = 0;
   /** The last buffer read, and a view of it. Many consecutive items come from the same buffer. */
@@ -150,7 +150,7 @@ export class Digest {
     this.b = Math.imul((b << 15) | (b >>> 17), PRIME_D) ^ this.a;
   }
 
-  /** A safe, non-negative integer. */
+  /** Mixes in a safe, non-negative integer. */
   integer(value: number): void {
     this.word((value / 2 ** 32) | 0);
     this.word(value | 0);
@@ -248,7 +248,10 @@ export class Digest {
     for (; at < end; at += 4) this.word(view.getInt32(at, true));
   }
 
-  /** Mixes in a multiple of 16 bytes. As in xxHash32, four sums take every fourth word, so the CPU can work on them in parallel. */
+  /**
+   * Mixes in a multiple of 16 bytes. As in xxHash32, there are four sums that each take every fourth word, so the CPU
+   * can compute them in parallel.
+   */
   private stripes(view: DataView, start: number, end: number): void {
     let p = this.a | 0;
     let q = this.b | 0;

@@ -17,11 +17,17 @@ export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
 export class Item {
   /** The table's hash of the key. */
   hash = 0;
-  /** Increases with every change in the shard. At least 1. */
+  /**
+   * The shard's version when the item was last written. That version increases with every change in the shard, and is
+   * at least 1.
+   */
   version = 0;
   /** When the item expires, in milliseconds since the epoch. 0 means never. */
   expiryMs = 0;
-  /** Reads of the key since it was created, counted up to 3. Local to a replica, not part of the state. Set by the table. */
+  /**
+   * The number of reads since the key was created, up to 3. The table sets it. It is local to a replica, and not part
+   * of the state.
+   */
   readCount = 0;
   /** The item's position in the table. Set by the table, valid until the table changes. */
   position = 0;
@@ -39,7 +45,8 @@ export class Item {
   /** The data type. `setValue` resets it. */
   type = STRING_TYPE;
   /**
-   * A large collection's trees, or null. The value of a large collection has no bytes, and its length is its charge.
+   * A large collection's trees, or null. Such an item has no value bytes, and its value length is set to the trees'
+   * charge.
    */
   forest: Forest | null = null;
 

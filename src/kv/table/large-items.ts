@@ -4,8 +4,8 @@
  *
  * A value that is appended to gets spare space at its end. Its next version then reuses the buffer, and costs only the
  * appended bytes. Only the newest version in a shared buffer is ever extended, so views can still read the older
- * versions. Bytes in the middle of a value are also overwritten in place, unless a view may need them, in which case
- * the value is copied first.
+ * versions. Bytes in the middle of a value are also overwritten in place. If a frozen view may need those bytes, the
+ * value is copied first.
  *
  * The directory is divided into parts. `freeze` captures the list of parts, and a part that a view may use is copied
  * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count, its key's hash, a
@@ -34,15 +34,18 @@ export class LargeItem {
   keyHash = -1;
   /** False until the digest has been computed and added to the table's sum. */
   isSummed = true;
-  /** Set while `bytes` has only the key, and perhaps the beginning of the value. */
+  /**
+   * Set while the value is still served from its original buffer. `bytes` then has only the key, and perhaps the
+   * beginning of the value.
+   */
   borrowed: BorrowedValue | null = null;
   type = STRING_TYPE;
   /** The trees of a large collection, and their charge when the item was last stored. */
   forest: Forest | null = null;
   forestBytes = 0;
   /**
-   * A reference count: the directory, plus each view that keeps the item after its removal. The last user releases the
-   * trees.
+   * A reference count. The directory holds one reference, and so does each view that keeps the item after its removal.
+   * The trees are released with the last reference.
    */
   private users = 1;
 
@@ -54,7 +57,7 @@ export class LargeItem {
     readonly keyLength: number,
     public digestA: number,
     public digestB: number,
-    /** The number of freezes before the buffer was allocated. */
+    /** The number of frozen views that had been created when the buffer was allocated. */
     readonly epoch: number,
     /** The full buffer, which consists of `bytes` followed by the spare space. */
     readonly buffer = bytes,
@@ -76,7 +79,8 @@ export class LargeItem {
 interface Part {
   readonly items: (LargeItem | null)[];
   /**
-   * The number of freezes before this copy was created. After another freeze, a view may use it, so it must not change.
+   * The number of frozen views that had been created when this copy of the part was made. Any later view may use the
+   * part, so the part must then not change.
    */
   readonly epoch: number;
 }
@@ -192,7 +196,8 @@ export class LargeItems {
     const isEdited = forest === this.at(number).forest && !this.isShown(this.at(number));
     const clone = isEdited ? null : forest.clone();
     const large = this.unshared(number);
-    // Removing a few records copies their page, which is counted. Removing many drops pages without copying them.
+    // Count the old pages that views may still need. Removing a few records copies their page, so it shows up in the
+    // copied bytes. Removing many records drops whole pages without copying them, so those bytes are added separately.
     const droppedBytes = large.forestBytes - item.valueEnd;
     const replacedBytes = forest.takeCopiedBytes() + (droppedBytes > PAGE_BYTES ? droppedBytes : 0);
     for (const view of this.views) this.pinnedBytes += view.keepPages(replacedBytes);
@@ -299,7 +304,7 @@ export class FrozenLargeItems {
   private readonly keptBytes: number[] = [];
   /** For each part, the large collections among those items. */
   private readonly keptForests: LargeItem[][] = [];
-  /** An estimate of the pages that collections have replaced, but this view still needs. */
+  /** The estimated bytes of pages that collections have replaced, but that this view still needs. */
   private keptPageBytes = 0;
   private isOver = false;
 
@@ -411,7 +416,10 @@ export class BorrowedValue {
   }
 }
 
-/** About 10 ms of hashing. A larger value can be deferred only if it is the only deferred value. */
+/**
+ * The limit for the total size of values with deferred digests, which is about 10 ms of hashing. A single larger value
+ * is allowed if it is the only one.
+ */
 export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
@@ -432,7 +440,7 @@ export class DeferredDigests {
     return this.bytes > DEFERRED_DIGEST_BYTES_MAX && this.count > 1;
   }
 
-  /** Position of the oldest item; there must be one. */
+  /** The position of the oldest item. At least one item must be deferred. */
   get oldest(): number {
     return this.lengths.keys().next().value as number;
   }

@@ -155,8 +155,8 @@ export class PageIndex {
   }
 
   /**
-   * A likely lower bound for the open page's item count. Two out of three pages are within one standard deviation of
-   * the mean.
+   * The item count to size the open page's first block for. After `expect`, this is a likely lower bound for the page's
+   * final count: the mean minus one standard deviation. Two out of three pages are within that distance of the mean.
    */
   private firstCount(): number {
     if (this.itemCount >= this.expected) return 1;
@@ -337,7 +337,10 @@ const PART_PAGES = 1 << PART_BITS;
 const FIRST_PAGES = 8;
 /** The number of bits for a block's size class. */
 const CLASS_BITS = 6;
-/** With more pages than 2^24 all items of a page would have the same tag, which is the last 8 bits of the hash. */
+/**
+ * The maximum number of pages. With more, all items of a page would have the same tag, which is the last 8 bits of the
+ * hash.
+ */
 const PAGES_MAX = 2 ** 24;
 
 /**
@@ -445,7 +448,7 @@ function reverseBits(hash: number): number {
   return (x >>> 16) | (x << 16);
 }
 
-/** Classes differ by at least this many items, so that a growing page doesn't move to another block too often. */
+/** Size classes differ by at least this many items, so that a growing page doesn't move to another block too often. */
 const CLASS_STEP_MIN = 3;
 /** Block sizes in items, by class; class 0 is a page without a block. */
 const CAPACITIES = capacities();
@@ -678,12 +681,12 @@ export class DuePages {
     else if (before === this.minimums[part]) this.recompute(part, bounds);
   }
 
-  /** Whether the page is in a part that has bounds at all. */
+  /** Whether bounds are stored for the part that contains this page. If not, none of the page's items has an expiry. */
   has(page: number): boolean {
     return (this.parts[page >>> PART_BITS] ?? null) !== null;
   }
 
-  /** Checks that the bound of the page is not above the expiry of an item there; for tests. */
+  /** Checks that the page's bound isn't later than `expiryMs`, the expiry of one of its items. For tests. */
   check(page: number, expiryMs: number): void {
     const bound = this.parts[page >>> PART_BITS]?.[page & (PART_PAGES - 1)] ?? Infinity;
     assert(bound <= expiryMs, `the bound ${bound} of page ${page} is above ${expiryMs}`);

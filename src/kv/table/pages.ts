@@ -8,7 +8,7 @@
  *   blob:    u32 block | u16 kind | record
  *   branch:  page | padding | one array of 63 words for each `Column`
  *
- * A page or blob may have several parents, in several trees. It is then copied before it is changed.
+ * A page or blob may have several parents, in several trees. Such a shared page is copied before it is changed.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, Block, BLOCK_HEAD_BYTES, blockCounts, freeBlock, moveBytes } from './blocks.js';
@@ -189,7 +189,7 @@ export class Page extends Block {
     return length === BLOB_MARK ? BLOB_CELL_BYTES : 1 + length;
   }
 
-  /** 0 if the record is in the cell. */
+  /** The block number of the cell's blob, or 0 if the record is stored in the cell itself. */
   private blobOf(index: number): number {
     const cell = this.cellAt(index);
     return this.bytes[cell] === BLOB_MARK ? this.view.getInt32(cell + 1, true) : 0;
@@ -258,7 +258,7 @@ export function release(number: number): void {
   if (addReferences(number, -1) === 0) garbage.push(number);
 }
 
-/** `reclaimPages` calls `step`, which releases a few trees each time, until it returns false. */
+/** Queues `step`, which releases a few trees per call. `reclaimPages` keeps calling it until it returns false. */
 export function releaseInSteps(step: () => boolean): void {
   pendingReleases.push(step);
 }

@@ -3,8 +3,9 @@
  * bits. It is either a segment number and offset or, from `LARGE_FROM` up, the number of a large item.
  *
  * Two segments are open: one for writes, and one for items that compaction moves, so that new items aren't mixed with
- * old items. All other segments are full. They are in the garbage lists, except for the compaction victim and for
- * segments that compaction found pinned by a frozen view (`parked`).
+ * old items. All other segments are full. Full segments are kept in the garbage lists (`GarbageLists`), with two
+ * exceptions: the segment that compaction is emptying (the victim), and segments that it had to skip because a frozen
+ * view pins them (`parked`).
  */
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
@@ -24,7 +25,7 @@ const SEGMENTS_RESERVED = 64;
  * a segment's end.
  */
 export const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
-/** Parked segments that are checked again for each victim. */
+/** The number of parked segments that are rechecked each time compaction picks a victim. */
 const UNPARK_COUNT = 8;
 const OFFSET_MASK = SEGMENT_BYTES - 1;
 const CACHE_LINE_BYTES = 64;
@@ -391,7 +392,7 @@ export class SegmentStore {
     this.free(segment);
   }
 
-  /** Rechecks some parked segments, and returns any that are no longer pinned to the lists. */
+  /** Rechecks some parked segments, and moves those that are no longer pinned back into the garbage lists. */
   private unpark(): void {
     const { parked } = this;
     for (let left = UNPARK_COUNT; left > 0 && parked.length > 0; left--) {
@@ -480,12 +481,12 @@ export class FrozenSegments {
   private readonly layout = new ItemLayout();
   /** Bytes of segments and large items at the time of the freeze. */
   private readonly bytes: number;
-  /** While a segment is opened: one bit for each offset at which an item was deleted since the freeze. */
+  /** Scratch space for `open`, with one bit for each offset at which an item was deleted since the freeze. */
   private readonly deletedSince = new Uint8Array(SEGMENT_BYTES / 8);
 
   constructor(
     private readonly store: SegmentStore,
-    /** Number of this freeze. Segments created at it or later (`createdEpoch`) are not in the view. */
+    /** The number of this freeze. Segments whose `createdEpoch` is at least this number aren't in the view. */
     readonly epoch: number,
     /** Segment numbers in use at the time of the freeze are below this. */
     private readonly numberEnd: number,
@@ -565,12 +566,15 @@ const HAS_EXPIRY = 8;
 const HAS_KEY_LENGTH = 16;
 const HAS_VALUE_LENGTH = 32;
 const FORM_SHIFT = 6;
-/** A flag bit in a two-byte value length. */
+/** In a two-byte value length, this bit means that a type byte follows. */
 const HAS_TYPE = 0x4000;
 
 /** The length of the version field for each form. */
 const FORM_BYTES = [2, 3, 4, 7] as const;
-/** Limits of the difference that fits into 2, 3 and 4 bytes. */
+/**
+ * The limits for a version difference that fits into 2, 3 and 4 bytes. The limit is also added as a bias, so that the
+ * stored number isn't negative.
+ */
 const BIAS_2 = 2 ** 15;
 const BIAS_3 = 2 ** 23;
 const BIAS_4 = 2 ** 31;
@@ -585,8 +589,8 @@ const WORD_COPY_MAX = 512;
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
 /**
- * A 64 KiB segment, to which items are appended as in a log. After that, either only an item's first byte changes (read
- * count and `dead`), or the whole item is overwritten by a new version with the same layout.
+ * A 64 KiB segment, to which items are appended as in a log. A stored item can change in only two ways. Its first byte
+ * (read count and `dead`) can be updated, or the whole item can be overwritten by a new version with the same layout.
  *
  *   u8 head       bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows
  *                 | 6-7 version form
@@ -594,11 +598,12 @@ const NO_VIEW = new DataView(new ArrayBuffer(0));
  *                 7 bytes: the version itself
  *   key length    1 byte if below 128, else 2; omitted if the segment's first item has the same length
  *   value length  like the key length; for a packed collection, always 2 bytes with bit 14 set, then u8 type
- *   expiry        in ms, if any: 5 bytes counted from 2020; 8 bytes starting with 0xff if before 2020 or after 2053
+ *   expiry        in ms, if any: 5 bytes counted from 2020; 8 bytes starting with 0xff if outside 2020 to late 2054
  *   key | value
  *
- * So an item of the usual length and without an expiry has 3 bytes of overhead. A frequently overwritten item gets a
- * version field that is up to two bytes longer, so that later versions fit in place.
+ * So an item with the same lengths as the segment's first item, and without an expiry, has as little as 3 bytes of
+ * overhead. A frequently overwritten item gets a version field that is up to two bytes longer, so that later versions
+ * fit in place.
  *
  * Offsets are relative to the segment's beginning, which is at `start` in the arena's `bytes`. `SegmentArenas` may move
  * the segment.
@@ -616,8 +621,8 @@ export class Segment implements SlotHolder {
   valueLength = -1;
   baseVersion = 0;
   /**
-   * While a frozen view pins the segment, this holds each deleted item's offset, followed by the number of freezes
-   * before its deletion.
+   * While a frozen view pins the segment, this holds two numbers for each deleted item: its offset, and the number of
+   * freezes before its deletion.
    */
   deletions: number[] | null = null;
   /** Bytes of dead items that a frozen view needs. Valid only if `pinRound` matches the store's. */
@@ -665,7 +670,7 @@ export class Segment implements SlotHolder {
     const { bytes } = this;
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
     const { keyBytes, keyEnd, valueBytes, valueStart } = item;
-    // In a checkpoint, the value directly follows the key.
+    // In a checkpoint, the value directly follows the key, so a single copy is enough.
     if (keyEnd === valueStart && keyBytes === valueBytes)
       copyInto(bytes, at, keyBytes, item.keyStart, item.valueEnd);
     else {
@@ -676,8 +681,8 @@ export class Segment implements SlotHolder {
   }
 
   /**
-   * Appends a copy of the item at offset `from` in another segment, which has this layout. The result is as for
-   * `append`.
+   * Appends a copy of the item at offset `from` in another segment. `layout` describes that item. Returns the new
+   * offset, or -1 if the item doesn't fit.
    */
   appendFrom(other: Segment, from: number, layout: ItemLayout): number {
     const bodyStart = layout.bodyStart;
@@ -705,8 +710,8 @@ export class Segment implements SlotHolder {
   }
 
   /**
-   * Overwrites the item with the same key at `offset`, which has this layout. Returns false, and changes nothing, unless
-   * each part of the new item has the same length. `item` may point to the old value.
+   * Overwrites the item at `offset`, which `layout` describes, with a new item for the same key. Returns false, and
+   * changes nothing, if any part of the new item has a different length. `item` may point to the old value.
    */
   overwrite(offset: number, layout: ItemLayout, item: Item): boolean {
     const { keyEnd, valueEnd, bodyStart } = layout;
@@ -837,7 +842,7 @@ export class ItemLayout {
     this.valueEnd = at - start + keyLength + valueLength;
   }
 
-  /** 0 for none. */
+  /** The item's expiry, or 0 if it has none. */
   expiryMs(segment: Segment): number {
     if (this.bodyStart === this.keyStart) return 0;
     const { bytes } = segment;

@@ -31,7 +31,7 @@ export interface Table {
   readonly expiringCount: number;
   /** The average expiry time of those items, in milliseconds since the epoch, or 0 if there are none. */
   readonly averageExpiryMs: number;
-  /** The two lanes of the sum of all items' digests. */
+  /** The sum of all items' digests, as two 32-bit lanes (see `Digest`). */
   readonly sumA: number;
   readonly sumB: number;
   /** False when `sumA` and `sumB` would have to hash edited or borrowed values first. */
@@ -44,8 +44,8 @@ export interface Table {
   readonly pinnedBytes: number;
 
   /**
-   * Finds the item with this key and `hash` (signed or unsigned), and fills `into`. Without `needsValue`, only the
-   * length of a cold value may be loaded.
+   * Finds the item with this key and `hash` (signed or unsigned), and fills `into`. If `needsValue` is false, the table
+   * may skip reading a cold value and set only its length.
    */
   find(
     hash: number,
@@ -113,8 +113,8 @@ export interface Table {
   /**
    * Visits items in order of hash and then version, starting at `fromHash`. Fills `into` and calls `visit` for each
    * item, until `visit` returns false. `visit` must not change the table. The order depends only on the items, not on
-   * the table's layout. The cost is the items visited, plus one index page and any empty pages along the way. Without
-   * `needsValues`, only a value's length may be loaded, which avoids disk reads in a cold tier.
+   * the table's layout. The cost is the items visited, plus one index page and any empty pages along the way. If
+   * `needsValues` is false, the table may set only each value's length, which avoids disk reads in a cold tier.
    */
   scan(fromHash: number, into: Item, visit: () => boolean, needsValues?: boolean): void;
   /**
@@ -133,7 +133,7 @@ export interface Table {
    * doesn't remove.
    */
   dueInTurn(nowMs: number): ItemRef[];
-  /** A lower bound of when the next item expires; Infinity when no item has an expiry. */
+  /** A lower bound for the next expiry. Infinity if no item has an expiry. */
   readonly nextDueMs: number;
 
   /**

@@ -10,18 +10,18 @@ import { compareRecord, TreeReader, type Tree } from './tree.js';
 export interface TreeEdits {
   remove(rank: number, count: number): void;
   insert(rank: number, record: RecordView): void;
-  /** Counts work in records, and returns whether to pause now. */
+  /** Reports that this many records were processed, and returns whether to pause now. */
   shouldPause(records: number): boolean;
 }
 
-/** Records that are in both trees, by their first rank in each. */
+/** A run of records that is in both trees, with the rank at which it starts in each tree. */
 interface SharedRun {
   readonly beforeRank: number;
   readonly afterRank: number;
   readonly count: number;
 }
 
-/** The pages of one height that may differ between the trees, by number. */
+/** The pages at one height of a tree that may differ from the other tree, keyed by page number. */
 type Level = Map<number, { readonly rank: number; readonly count: number }>;
 
 const page = new Page();
@@ -65,7 +65,7 @@ function* findSharedRuns(before: Tree, after: Tree, edits: TreeEdits): Generator
   return runs;
 }
 
-/** 1 for a single leaf. */
+/** The number of levels in the tree, which is 1 for a single leaf. */
 function heightOf({ root }: Tree): number {
   let height = 0;
   for (let number = root; number !== NO_BLOCK; height++)
@@ -102,7 +102,7 @@ class Gap {
     this.after = new TreeReader().reset(after);
   }
 
-  /** For sorted trees. */
+  /** Compares the records of sorted trees, as in a merge. */
   *merge(beforeEnd: number, afterEnd: number): Generator<undefined, void> {
     while (this.beforeRank < beforeEnd && this.afterRank < afterEnd) {
       const order = this.compare(this.beforeRank, this.afterRank);
@@ -115,7 +115,10 @@ class Gap {
     yield* this.replace(beforeEnd, afterEnd);
   }
 
-  /** For lists. Finds the records that pushes and pops left unchanged, and records that were replaced individually. */
+  /**
+   * Compares the records of lists. It recognizes records that pushes and pops left unchanged, and records that were
+   * replaced individually.
+   */
   *align(beforeEnd: number, afterEnd: number): Generator<undefined, void> {
     const hasBoth = (): boolean => this.beforeRank < beforeEnd && this.afterRank < afterEnd;
     for (; hasBoth() && this.compare(beforeEnd - 1, afterEnd - 1) === 0; beforeEnd--, afterEnd--)

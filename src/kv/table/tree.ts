@@ -4,8 +4,8 @@
  * A tree is a sequence of records, which are byte strings, addressed by rank. In a sorted tree the caller keeps them in
  * ascending byte order, and can search for them. `clone` takes constant time, since pages are shared until they change.
  *
- * Each branch has the count, the charge and the digest sums of each subtree, so removing a range never reads what it removes.
- * These figures depend only on the records, never on how they are divided into pages.
+ * Each branch stores the count, the charge and the digest sums of each subtree, so whole subtrees can be removed
+ * without reading their records. These totals depend only on the records, never on how they are divided into pages.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';
@@ -33,8 +33,9 @@ const MERGED_FILL_MAX = 0.9;
 const FEW_RECORDS = 8;
 
 /**
- * A record's charge against the memory limit: its cell plus, in a sorted tree, its share of the free space, since those
- * pages are about two-thirds full. It affects command results, so changing it requires a new cluster version.
+ * A record's charge against the memory limit. It covers the record's cell. In a sorted tree, whose pages are only about
+ * two-thirds full, it also covers a share of the free space. The charge affects command results, so changing it
+ * requires a new cluster version.
  */
 export function chargeOfRecord(length: number, isSorted: boolean): number {
   if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
@@ -86,7 +87,7 @@ const shown = emptyRecordView();
 const added = new Digest();
 const stored = new Digest();
 let storedCharge = 0;
-/** Set by `childAt`: the number of records in the children before the one that it returns. */
+/** Set by `childAt` to the number of records in all children before the child that it returns. */
 let skipped = 0;
 
 function pageAt(level: number): Page {
@@ -275,7 +276,8 @@ export class Tree extends Summary {
   }
 
   /**
-   * Splits the full page `path[level]`, or first its parent if that is also full. The totals above them stay the same.
+   * Splits the full page `path[level]`. If its parent is also full, splits the parent instead, and the caller must try
+   * again. The totals higher up in the tree stay the same.
    */
   private split(level: number, rank: number): void {
     const page = pageAt(level);
@@ -345,7 +347,7 @@ export class Tree extends Summary {
     return total;
   }
 
-  /** Sets `stored` and `storedCharge`. */
+  /** Computes a cell's digest into `stored`, and its charge into `storedCharge`. */
   private digestCell(leaf: Page, index: number): void {
     const { bytes, view } = leaf;
     const at = leaf.cellAt(index);
@@ -398,7 +400,10 @@ function setFigures(branch: Page, index: number, { count, charge, sumA, sumB }: 
   branch.set(Column.sumB, index, sumB);
 }
 
-/** A branch in a sorted tree stores the first 12 bytes of each child's first record, which settle most comparisons. */
+/**
+ * A branch in a sorted tree stores the first 12 bytes of each child's first record. These bytes are enough to decide
+ * most comparisons.
+ */
 function setPrefix(branch: Page, index: number, child: Page): void {
   const { isLeaf } = child;
   if (isLeaf) child.show(0, shown);
@@ -560,7 +565,7 @@ export class Forest {
 
 /** Visits the records of all of a forest's trees, in order. The forest must not change during the walk. */
 export class ForestWalk {
-  /** The tree of the last record. */
+  /** The index of the tree that the last returned record belongs to. */
   treeIndex = 0;
   private rank = 0;
   private readonly reader = new TreeReader();

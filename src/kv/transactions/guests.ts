@@ -1,8 +1,8 @@
 /**
- * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). It runs on a
- * scratch state that holds the request's keys from this shard, and the *guests*, which are its keys from other shards.
- * Large collections are shared with the scratch state instead of being copied. Afterward, the shard stores its own
- * changed keys, and returns the changed guests in the result. Each changed key gets one event.
+ * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). The request runs
+ * on a scratch state that holds all of its keys. Its keys from other shards are called *guests*. Large collections are
+ * shared with the scratch state instead of being copied. Afterward, the shard stores its own changed keys, and returns
+ * the changed guests in the result. Each changed key gets one event.
  */
 import { appendCommand, ByteWriter, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -36,7 +36,10 @@ interface ScratchKey {
 /** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */
 class ScratchKeys extends ChangeFeed implements KeyGuard {
   readonly keys = new Map<string, ScratchKey>();
-  /** While loading, every key that is used is added to the request's keys. */
+  /**
+   * Which keys are being loaded into the scratch state, or null once loading has finished. While loading, every key
+   * that is used is added to the request's keys.
+   */
   loads: 'guests' | 'own' | null = 'guests';
 
   constructor(private readonly state: ShardState) {
@@ -149,7 +152,7 @@ function shareOwnKey(c: CommandContext, inner: CommandContext): void {
   copyFound(c, inner, name, EventName.ofKind);
 }
 
-/** Both contexts must have just looked up the key. */
+/** Copies the item found in `from` to the state of `to`. Both contexts must have just looked up the key. */
 function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, event: EventName): void {
   const { found } = from.state;
   const { draft } = to.state;
@@ -163,7 +166,7 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   }
 }
 
-/** Returns the part that writes the changed guests. */
+/** Stores the shard's own changed keys. Returns a part that writes the changed guests in their shards. */
 function* storeChanges(
   c: CommandContext,
   inner: CommandContext,

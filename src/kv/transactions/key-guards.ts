@@ -39,7 +39,7 @@ export class LockCollector implements KeyGuard {
     if (locks.size === LOCKS_MAX) throw TOO_LARGE_ACROSS_SHARDS;
     state.work.spend(LOCK_STEPS);
     locks.add(lock);
-    // A script's commands share one buffer, whose later contents differ between replicas.
+    // Copy the name, because a script's commands share one buffer, whose later contents differ between replicas.
     if (keyNames.length < KEY_NAMES_MAX)
       keyNames.push(copyBytes(bytes, start, Math.min(end, start + LOCKED_KEY_NAME_BYTES_MAX)));
   }

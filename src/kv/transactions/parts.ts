@@ -2,8 +2,10 @@
  * The ops that a shard runs in a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). See
  * encoding/transaction-encoding.ts for their encoding and results.
  *
- * Invariant: a part's second run does exactly what its first run did. Its keys are locked, and it gets the same time
- * and random numbers. The second run ignores limits, so the first run is rejected if any limit affects it.
+ * A prepared part runs twice. `prepare` runs it and rolls it back, and it runs again once the transaction commits.
+ * Invariant: the second run does exactly what the first run did. The part's keys stay locked in between, and both runs
+ * get the same time and random numbers. The second run ignores limits, so the first run is rejected if any limit
+ * affects it.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -49,8 +51,8 @@ const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
 /**
- * The budget for a second run, in steps and in bytes. It is several times the first run's budget, although both runs
- * cost about the same.
+ * The budget for a part's second run, in steps and in bytes. Both runs cost about the same, and this is several times
+ * the first run's budget, so it leaves a wide margin.
  */
 const SECOND_RUN_BUDGET = 2 ** 30 - 1;
 
@@ -116,7 +118,7 @@ export class PartRunner {
     const key = transactionKeyOf(id);
     const earlier = this.earlierPart(key, flags);
     if (transactions.isCommitted(id)) throw malformed('a second decision');
-    // If a `finish` released the home shard's own locks, it has aborted the transaction.
+    // If the transaction held locks here and no longer does, a `finish` has released them and aborted the transaction.
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
     if (transactions.commits.size >= COMMITS_MAX) throw BUSY;
@@ -160,7 +162,10 @@ export class PartRunner {
     putOk(out);
   }
 
-  /** The result is the part's failure, or `array(2) [its result, bytes of the stamp]`. */
+  /**
+   * Runs a read's part without taking locks. The result is the part's failure, or `array(2) [the part's result, the
+   * encoded ReadStamp]`.
+   */
   *read(): Pausable<void> {
     const { c, state } = this;
     const { out } = c;
@@ -176,8 +181,8 @@ export class PartRunner {
     }
     const stamp = new ByteWriter(32 + 4 * keys.locks.size);
     stamp.u64(state.lastVersion);
-    // Expired keys that haven't been reaped yet hide the next expiry time. So a read of all keys is only as precise as
-    // the reaper.
+    // Expired keys that haven't been reaped yet hide the next expiry time. So a read of the whole shard may notice an
+    // expiry only once the key is reaped.
     const dueMs = keys.isWholeShard ? state.databases.nextDueMs : Infinity;
     stamp.u64(Math.min(keys.untilMs, dueMs > state.timestampMs ? dueMs : Infinity));
     stamp.u8(keys.isWholeShard ? 1 : 0);
@@ -186,8 +191,8 @@ export class PartRunner {
   }
 
   /**
-   * The result is 1 if the read that produced the stamp would have returned the same result at any time since, and 0
-   * otherwise.
+   * Checks a `ReadStamp`. The result is 1 if repeating the read at any time since would have given the same result, and
+   * 0 otherwise.
    */
   validate(): void {
     const { c, state } = this;
@@ -206,8 +211,8 @@ export class PartRunner {
   }
 
   /**
-   * The part that the transaction has already prepared in this shard. A shard without slots is about to be retired, and
-   * joins no new transactions.
+   * The part that the transaction has already prepared in this shard, or null. A shard without slots is about to be
+   * retired, so it rejects new transactions.
    */
   private earlierPart(key: string, flags: number): PreparedPart | null {
     const earlier = this.state.transactions.prepared.get(key) ?? null;
@@ -283,7 +288,7 @@ export class PartRunner {
       if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
-      // A read's guests are also written, but only to the scratch state.
+      // Even a read has to write its guests, but only into the scratch state.
       c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;

@@ -44,7 +44,8 @@ export function* runTransaction(
   let watched = reader.u32();
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
-  // A committed part passed this check in its first run.
+  // Check the writer token. The second run of a cross-shard part (`ignoresLimits`) skips this check, since its first
+  // run passed it.
   let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
   for (let left = watched; left > 0; left--) {
     if (!hasWatchedVersion(c)) isUnchanged = false;

@@ -15,9 +15,12 @@ export interface ValueType<C extends Collection = Collection> {
   readonly code: number;
   /** What TYPE replies. */
   readonly name: CollectionType;
-  /** For each tree of the large form, whether it is sorted. */
+  /** The large form of a collection consists of one or more trees. This lists whether each tree is sorted. */
   readonly trees: readonly boolean[];
-  /** Whether a new collection starts in the packed form. Once converted to the large form, it is never packed again. */
+  /**
+   * Whether a new collection starts in the packed form (records.ts). Once converted to the large form, it is never
+   * packed again.
+   */
   readonly canPack: boolean;
   create(): C;
 }

@@ -5,7 +5,10 @@ import { WorkBudget } from '../work-budget.js';
 import { takeCollection, type CollectionHost } from './collection.js';
 import { valueTypeWithCode } from './value-types.js';
 
-/** Each retained version may use as much memory as its collection, and that memory doesn't count toward any budget. */
+/**
+ * The maximum number of versions that a shard retains. Each may use as much memory as its collection, and that memory
+ * doesn't count toward any budget.
+ */
 const KEPT_VERSIONS_MAX = 2;
 const KEPT_IDLE_MS_MAX = 30_000;
 
@@ -100,7 +103,10 @@ export class KeptVersions {
     this.dropIf(({ item }) => item === kept);
   }
 
-  /** A retained version only uses memory once its collection changes, so calling this once per log entry is enough. */
+  /**
+   * Drops versions that haven't been used for a while. A retained version only uses memory once its collection changes,
+   * so calling this once per log entry is enough.
+   */
   onTime(nowMs: number): void {
     if (this.kept.length > 0) this.dropIdleSince(nowMs - KEPT_IDLE_MS_MAX);
   }

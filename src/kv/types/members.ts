@@ -1,5 +1,6 @@
 /**
- * Hashes and sets, and what they share with sorted sets: distinct members, each with a value, which is empty in a set.
+ * Hashes and sets, and the base class that they share with sorted sets. All three types hold distinct members that each
+ * have a value. In a set, the value is empty.
  *
  *   packed:   length | member | value               in the order in which they were added
  *   tree:     u32 hash | length | member | value    sorted, so a member's hash is a scan cursor that is valid on every replica

@@ -110,7 +110,7 @@ export class SortedSet extends Members {
     return this.records.rankOf(w.buffer, 0, w.length);
   }
 
-  /** The number of members with a lower score, or with `isAfter`, with at most this score. */
+  /** The number of members with a lower score. With `isAfter`, members with an equal score are counted too. */
   indexOfScore(score: number, isAfter: boolean): number {
     const w = beginRecord();
     putScore(w, score);
@@ -184,7 +184,7 @@ export class SortedSet extends Members {
     this.byHash.remove(rank, rank + 1);
   }
 
-  /** Looks up the rank if `rank` is `ABSENT`. */
+  /** Adds a member to the second tree at `rank`. Looks up the rank if `rank` is `ABSENT`. */
   private addHashed(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
     const { byHash } = this;
     const w = this.beginEntry(bytes, start, end);

@@ -1,7 +1,7 @@
 /**
  * A stream's consumer groups, stored as records in its sorted tree (stream.ts). Groups and consumers are identified by
- * numbers to keep the records short. Every count is the difference between two ranks, and all records that a group owns
- * form one contiguous range.
+ * numbers to keep the records short. All records that a group owns form one contiguous range. Counts aren't stored,
+ * since each count is the difference between two ranks. Fields marked as wide use nine bytes per number (stream-id.ts).
  *
  *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide)
  *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide)
@@ -24,19 +24,20 @@ export const NAME_BYTES_MAX = KEY_BYTES_MAX;
 const GROUP_TAG = 1;
 const CONTENT_TAG = 2;
 const Section = { consumers: 0, names: 1, pending: 2, owned: 3, end: 4 } as const;
-/** The head comes before the groups. */
+/** The stream's head record has rank 0, and the groups follow it. */
 const FIRST_GROUP_RANK = 1;
 /** The cost of creating the objects for one record. */
 const DECODE_STEPS = 20;
 
-// These are copies. Changes take effect when they are passed to a `put…` method. Times are milliseconds since the epoch.
+// `Group`, `Consumer` and `Pending` objects are copies of records. A change takes effect when the object is passed to a
+// `put…` method. Times are milliseconds since the epoch.
 
 export interface Group {
   readonly number: number;
   readonly name: Uint8Array;
   /** The last entry that was delivered to any consumer. */
   readonly lastId: StreamId;
-  /** Null if it is unknown. */
+  /** The number of entries that the group has read, or null if it is unknown. */
   entriesRead: number | null;
 }
 
@@ -85,7 +86,7 @@ export class StreamGroups {
     return this.readGroup(this.cursor, name);
   }
 
-  /** The name must be new. */
+  /** No group with this name may exist yet. */
   addGroup(name: Uint8Array, lastId: StreamId, entriesRead: number | null): Group {
     const group = { number: this.owner.takeNumber(), name, lastId: lastId.clone(), entriesRead };
     this.putGroup(group);
@@ -130,7 +131,7 @@ export class StreamGroups {
     return this.readName();
   }
 
-  /** The name must be new. */
+  /** The group must not have a consumer with this name yet. */
   addConsumer(group: Group, name: Uint8Array, seenMs: number): Consumer {
     const consumer = { number: this.owner.takeNumber(), name, seenMs };
     this.putConsumer(group, consumer);
@@ -195,7 +196,7 @@ export class StreamGroups {
     this.put(ownedKey(group, consumer, id));
   }
 
-  /** Returns whether it was pending. */
+  /** Removes a pending entry. Returns false if the entry wasn't pending. */
   removePending(group: Group, id: StreamId): boolean {
     const rank = this.seek(pendingKey(group, id));
     if (rank < 0) return false;
@@ -205,7 +206,7 @@ export class StreamGroups {
     return true;
   }
 
-  // Records. A key is a prefix of a record, and no key is a prefix of another key.
+  // Records. A record's key is the leading bytes that identify it. No key is a prefix of another key.
 
   private rankOf(key: ByteWriter): number {
     return this.records.rankOf(key.buffer, 0, key.length);
@@ -246,7 +247,7 @@ export class StreamGroups {
     return this.cursor.reset(this.records.read(rank), skipped);
   }
 
-  /** Leaves the cursor after the section. */
+  /** Reads a record that belongs to a group, and leaves the cursor after its `Section` byte. */
   private readContent(rank: number): RecordCursor {
     const cursor = this.read(rank, 1);
     cursor.number();

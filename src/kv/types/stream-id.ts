@@ -22,7 +22,7 @@ const PLUS = 0x2b;
 export const NUMBER_BYTES_MAX = 9;
 export const ID_TEXT_BYTES_MAX = 41;
 
-/** A u64 as two words. They are signed, since V8 stores those without allocating. */
+/** A u64 as two 32-bit words. The words are signed, since V8 stores signed integers without allocating. */
 class U64 {
   high = 0;
   low = 0;
@@ -102,7 +102,10 @@ class U64 {
     return end;
   }
 
-  /** With `isWide`, always writes nine bytes, so that replacing the value later never needs more memory. */
+  /**
+   * Appends the encoded number. With `isWide`, it always takes nine bytes, so that replacing the value later never
+   * needs more memory.
+   */
   write(w: ByteWriter, isWide: boolean): void {
     const { high, low } = this;
     const bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
@@ -114,7 +117,7 @@ class U64 {
     w.length += 1 + more;
   }
 
-  /** Returns the position after the number. */
+  /** Reads the encoded number at `at`, and returns the position after it. */
   read(bytes: Uint8Array, at: number): number {
     const first = bytes[at++] as number;
     if (first === WIDE_MARK) {

@@ -6,8 +6,8 @@
  *   entry:  ID | (length | field | length | value)…
  *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
  *
- * All numbers in the head are wide. The head stores 0-0 as the last ID as long as that ID equals the last entry's ID,
- * so adding an entry doesn't change the head.
+ * All numbers in the head are wide, meaning that they always take nine bytes. If the stream's last ID is the same as
+ * its last entry's ID, the head stores 0-0 instead. That way, adding an entry doesn't change the head.
  */
 import {
   copyBytes,
@@ -68,7 +68,7 @@ export class Stream extends Collection {
     return Math.min(this.removedCount + this.size, Number.MAX_SAFE_INTEGER);
   }
 
-  /** 0-0 if the stream is empty. Valid until another entry is read. */
+  /** The first entry's ID, or 0-0 if the stream is empty. Valid until another entry is read. */
   get firstId(): StreamId {
     return this.size === 0 ? ZERO_ID : this.at(0);
   }
@@ -112,7 +112,10 @@ export class Stream extends Collection {
     return { id, strings };
   }
 
-  /** The number of entries with a lower ID, or with `isAfter`, with at most this ID. `id` must not be `shownId`. */
+  /**
+   * The number of entries with a lower ID. With `isAfter`, an entry with this ID is counted too. `id` must not be
+   * `shownId`.
+   */
   indexOf(id: StreamId, isAfter = false): number {
     const bound = isAfter ? 1 : 0;
     let high = this.size - 1;
@@ -283,7 +286,10 @@ export class Stream extends Collection {
     return id.compare(maxDeletedId) <= 0 && this.firstId.compare(maxDeletedId) <= 0;
   }
 
-  /** How many of all entries ever added have an ID up to `id`. This is only known at either end of the stream. */
+  /**
+   * The number of entries ever added with an ID up to `id`. It is only known if `id` is at either end of the stream,
+   * and is null otherwise.
+   */
   private entriesUpTo(id: StreamId): number | null {
     const order = id.compare(this.lastId);
     if (order > 0) return null;

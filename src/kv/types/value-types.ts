@@ -9,7 +9,7 @@ import { STREAM } from './stream.js';
 
 const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET, STREAM];
 
-/** Undefined for a string, and for a code that this build doesn't have. */
+/** The type with this code. Returns undefined for a string, and for a code that this build doesn't support. */
 export function valueTypeWithCode(code: number): ValueType | undefined {
   return VALUE_TYPES.find((type) => type.code === code);
 }
