@@ -1,4 +1,7 @@
-/** Level 3: the only code that uses Node.js APIs and does I/O. Only the composition roots import it. */
+/**
+ * Level 3 (see docs/architecture.md): the only code that uses Node.js APIs and does I/O. Only the composition roots
+ * (roots/ and quorate.ts) import it.
+ */
 export { ClientSockets, SocketAllowLists } from './tcp/admission.js';
 export { createSystemEntropy, systemClock, systemTimers } from './system.js';
 export { crc32, createSha1, passwordHasher } from './hashes.js';

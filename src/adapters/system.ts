@@ -27,8 +27,8 @@ function runJobs(): void {
     while (jobsStarted < jobs.length) (jobs[jobsStarted++] as () => void)();
     for (; jobsStarted > 0; jobsStarted--) jobs.pop();
   } catch (error) {
-    // Node reports a rejection only after all microtasks have run, so a node with a broken invariant would still send
-    // frames and replies.
+    // Rethrow from a microtask, so that the process exits right away. Node.js reports a rejected promise only after all
+    // microtasks have run. Until then, a node with a broken invariant would keep sending frames and replies.
     queueMicrotask(() => {
       throw error;
     });

@@ -26,7 +26,8 @@ export function copyInto(
     target.set(end - start === source.length ? source : source.subarray(start, end), at);
     return;
   }
-  // V8 doesn't unroll loops, and without `| 0` it checks each sum for an overflow.
+  // The loop is unrolled by hand, because V8 doesn't unroll loops. Without `| 0`, V8 would check each sum for an
+  // overflow.
   let i = start | 0;
   let to = at | 0;
   for (; ((i + 4) | 0) <= end; i = (i + 4) | 0, to = (to + 4) | 0) {
@@ -82,7 +83,10 @@ export function hashBytes(source: Uint8Array, start = 0, end = source.length): n
   return hash;
 }
 
-/** A field this large is assumed to be followed only by small fields, which fit in this much extra space. */
+/**
+ * When the buffer grows for a field of at least this size, it gets this much extra space instead of doubling. The
+ * fields that follow are assumed to be small.
+ */
 const LARGE_FIELD_BYTES = 256 * 1024;
 
 export class ByteWriter {
@@ -261,7 +265,8 @@ export class ByteReader {
     const high = readU32(this.buffer, at);
     if (high > 0x1fffff) throw new ShortBytesError(`integer above 2^53 at ${at}`);
     const low = readU32(this.buffer, at + 4);
-    // V8 would box even a small sum, and then store every field that the value is assigned to as a double.
+    // Skip the arithmetic for small values. V8 would represent the sum as a double, and then store every object field
+    // that it is assigned to as a double too.
     return high === 0 ? low : high * 4294967296 + low;
   }
 
@@ -392,8 +397,8 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /**
- * A buffer that is reused for successive results. New memory has to be mapped first, which costs many times as much as
- * filling it.
+ * A buffer that is reused for successive results. The OS has to map newly allocated memory, which costs many times as
+ * much as filling it.
  */
 export class Scratch {
   private kept = new Uint8Array(0);
@@ -414,7 +419,10 @@ export function fromHex(text: string): Uint8Array {
   return Uint8Array.from(text.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 
-/** Unlike `instanceof`, this also accepts a Uint8Array or Buffer from another realm, such as Node's own under Jest. */
+/**
+ * Whether the value is a Uint8Array or Buffer. Unlike `instanceof`, this also works across JavaScript realms. Under
+ * Jest, for example, Node's own buffers come from another realm.
+ */
 export function isBytes(value: unknown): value is Uint8Array {
   return (
     value instanceof Uint8Array ||

@@ -1,7 +1,7 @@
 /**
  * The cluster versions that this build supports (docs/decisions/0015-cluster-version.md). The cluster version
- * determines what logs, snapshots and frames may contain. Any change in their meaning raises the maximum by one, and
- * the old behavior must be kept until the minimum is raised.
+ * determines what logs, snapshots and frames may contain. Any change in their meaning must raise `CLUSTER_VERSION_MAX`
+ * by one. The old behavior must be kept until `CLUSTER_VERSION_MIN` is raised too.
  */
 
 /** The first version of the current format. Earlier versions were never released (docs/decisions/0087-format-3.md). */

@@ -32,7 +32,10 @@ export class CorrelationIds {
   }
 }
 
-/** Returns null for invalid text. The standard requires starting a new trace in that case. */
+/**
+ * Parses a W3C `traceparent` value. Returns null for invalid text, in which case the standard requires starting a new
+ * trace.
+ */
 export function parseTraceParent(
   text: string,
 ): { traceId: string; spanId: string; isSampled: boolean } | null {
@@ -52,7 +55,7 @@ export function withCorrelationId<T extends object>(request: T, id: string | und
   return id === undefined ? request : { ...request, [CORRELATION_ID]: id };
 }
 
-/** Returns undefined for a call that a node initiated itself. */
+/** Returns the ID that `withCorrelationId` attached, or undefined for a call that a node initiated itself. */
 export function correlationIdOf(request: object): string | undefined {
   return (request as { readonly [CORRELATION_ID]?: string })[CORRELATION_ID];
 }

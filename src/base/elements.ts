@@ -31,7 +31,10 @@ export interface PiecePosition {
 
 /** Whether a write's value is a piece of a collection (`piece_kinds` in proto/quorate/v1/cache.proto). */
 export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
-/** The result of writing a piece when the staging key is missing or has a different version. The copy must restart. */
+/**
+ * While a collection is copied, its pieces are collected under a staging key. Writing a piece returns this value if
+ * that key is missing or has a different version. The copy must then restart.
+ */
 export const STAGING_LOST = -1;
 
 /** A piece can exceed this size only if it has a single element. */

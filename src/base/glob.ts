@@ -3,9 +3,10 @@
  * character class without a closing bracket extends to the end of the pattern. In a class, an escaped byte doesn't
  * start a range.
  *
- * Stars split a pattern into segments. The first and last segments are compared in place. Each segment in between is
- * found in a single pass over the text, without backtracking. A match therefore takes about one step per text byte for
- * every 32 elements of the longest segment, plus at most 256 steps per pattern byte. Callers that match many texts or
+ * Stars split a pattern into segments. A segment consists of elements (a literal, `?` or a class) that each match one
+ * byte. The first and last segments are compared with the start and end of the text. Each segment in between is found
+ * in a single pass over the text, without backtracking. A match therefore takes about one step per text byte for every
+ * 32 elements of the longest segment, plus at most 256 steps per pattern byte. Callers that match many texts or
  * patterns limit their work with `steps`, which depends only on the pattern and the texts.
  */
 const STAR = 0x2a;
@@ -18,7 +19,7 @@ const DASH = 0x2d;
 
 const BYTE_VALUES = 256;
 const WORD_BITS = 32;
-/** The cost of setting up the search for a segment. */
+/** The cost, in steps, of setting up the search for a segment. */
 const SEARCH_STEPS = 8;
 
 // Scratch space for `Glob.find`, shared by all patterns. Nothing in it outlives a call.
@@ -161,8 +162,8 @@ export class Glob {
 }
 
 /**
- * The pattern matching budget of one request, worth a few tens of milliseconds. It affects the results of scripts, so
- * it must be the same on all replicas.
+ * The pattern matching budget of one request, in steps. This many steps take a few tens of milliseconds. The budget
+ * affects the results of scripts, so it must be the same on all replicas.
  */
 export const MATCH_STEPS_MAX = 4_000_000;
 
@@ -171,7 +172,9 @@ export class MatchBudget {
   /** Steps used since the last `reset`. */
   steps = 0;
 
-  /** If true, a failed match may be due to the budget, and the request must be rejected. */
+  /**
+   * Whether the budget is used up. If so, `matches` may have wrongly returned false, and the request must be rejected.
+   */
   get isSpent(): boolean {
     return this.steps > MATCH_STEPS_MAX;
   }
@@ -186,7 +189,7 @@ export class MatchBudget {
     const before = glob.steps;
     const isMatch = glob.matches(text, start, end);
     this.steps += glob.steps - before;
-    // Otherwise a long-lived pattern's counter would outgrow V8's small integer range.
+    // Restore the pattern's counter. For a long-lived pattern, it would otherwise outgrow V8's small integer range.
     glob.steps = before;
     return isMatch;
   }

@@ -18,9 +18,9 @@ export type NodeId = Flavored<'NodeId'>;
 export type GroupId = Flavored<'GroupId'>;
 /** Identifies a member of a group, and is never reused within that group. 0 means "none". */
 export type ReplicaId = Flavored<'ReplicaId'>;
-/** 0..16383. */
+/** A hash slot, from 0 to 16383. */
 export type Slot = Flavored<'Slot'>;
-/** Consecutive numbers for each `Ready` and for each storage batch. */
+/** Sequence numbers for a replica's `Ready` objects (the output of a Raft step) and for storage batches. */
 export type ReadyNumber = Flavored<'ReadyNumber'>;
 export type BatchNumber = Flavored<'BatchNumber'>;
 /** The shard map's version, which only increases. */
@@ -93,7 +93,10 @@ const ID_LEAP_MAX = 2 ** 20;
 /** The highest term or version that is accepted. It leaves space for 2^32 more. */
 const HIGHEST_PLAUSIBLE = Number.MAX_SAFE_INTEGER - LEAP_MAX;
 
-/** Checks a term or version. If the node has none yet (`known` is 0), any number up to the limit is plausible. */
+/**
+ * Whether a term or version that a peer reports is too high to accept. `known` is this node's own value. If it is 0,
+ * the node has no value yet, and accepts any number up to `HIGHEST_PLAUSIBLE`.
+ */
 export function isImplausible(known: number, reported: number): boolean {
   return reported > HIGHEST_PLAUSIBLE || (known > 0 && reported - known > LEAP_MAX);
 }

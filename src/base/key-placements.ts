@@ -14,7 +14,7 @@ import {
 } from './bytes.js';
 import { slotOfKey, type Slot } from './ids.js';
 
-/** Kept small, because every key is compared with every prefix. */
+/** The maximum number of placements. It is small, because every key is compared with every prefix. */
 export const PLACEMENTS_MAX = 64;
 /** Pass this as the database to `slotOf` to get the key's hash slot, ignoring all placements. */
 export const UNPLACED = -1;
@@ -35,8 +35,8 @@ export interface PlacedKeys {
 export interface KeyPlacement extends PlacedKeys {
   readonly slot: Slot;
   /**
-   * If true, the database's keys are never evicted, and its undelivered pops are redelivered. For a prefix, its rule
-   * controls both.
+   * Whether a placed database is a job queue. Its keys are then never evicted, and a popped element that didn't reach
+   * its client is delivered again. For a prefix, this is always false, and the prefix's rule controls both behaviors.
    */
   readonly isQueue: boolean;
 }
@@ -46,9 +46,9 @@ export function areSameKeys(a: PlacedKeys, b: PlacedKeys): boolean {
 }
 
 /**
- * An immutable table of placements. If several match a key, the widest wins. That means a database beats a prefix, and
- * a short prefix beats a long one, so a later placement never takes keys out of an earlier one. Any placement overrides
- * a hash tag.
+ * An immutable table of placements. If several placements match a key, the widest wins: a database beats a prefix, and
+ * a short prefix beats a long one. Adding a narrower placement therefore never takes keys out of a wider one. Any
+ * placement overrides a hash tag.
  */
 export class KeyPlacements {
   /** Databases in ascending order, then prefixes from short to long. */

@@ -1,7 +1,7 @@
 /**
- * Linked keys are keys in different slots that one atomic request has used together. A split could slow down or break
- * such requests (docs/decisions/0114-balancing.md). Links are tracked by database and prefix, because the next request
- * will use different keys.
+ * Linked keys are keys in different slots that one atomic request has used together. A shard split could slow down or
+ * break such requests (docs/decisions/0114-balancing.md). Links are tracked by database and prefix, because the next
+ * request will use different keys.
  *
  *   list:  u8 count | (u16 databases | string16 prefix | u64 usedMs)…
  */
@@ -16,7 +16,7 @@ import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
  */
 export const LINK_KEPT_MS = 8 * 24 * 3_600_000;
 export const LINK_PREFIX_BYTES_MAX = 48;
-/** Beyond this limit, a link is recorded for the whole database instead of a prefix. */
+/** The maximum number of linked prefixes. Beyond it, a link is recorded for the whole database instead of a prefix. */
 export const LINKED_PREFIXES_MAX = 32;
 const DATABASES = 16;
 /** Allows only characters that need no quoting in a shell and aren't terminal control codes. */
@@ -75,7 +75,7 @@ export function separatedLinks(
   });
 }
 
-/** Returns null if the keys can be in any slot. */
+/** Returns the slots in which the link's keys are placed, or null if the keys can be in any slot. */
 function slotsOf(link: LinkedKeys, placements: KeyPlacements): Set<Slot> | null {
   const slots = databasesOf(link).map(
     (database) => placements.match(database, encodeUtf8(link.prefix))?.slot,

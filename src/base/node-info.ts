@@ -45,8 +45,8 @@ export function isInMemory(id: string): boolean {
 export const MACHINE_LABEL = 'quorate.machine=';
 
 /**
- * Returns a key that identifies the node's machine. A node without the label counts as a separate machine, with the key
- * `own`.
+ * Returns a value that identifies the node's machine, which is its machine label. A node without that label counts as a
+ * separate machine, and `own` is returned for it.
  */
 export function machineOf<T>(labels: readonly string[] | undefined, own: T): string | T {
   return labels?.find((label) => label.startsWith(MACHINE_LABEL)) ?? own;

@@ -62,8 +62,8 @@ export function readSlots(r: ByteReader): SlotRange {
 }
 
 /**
- * The part of a slot range that a scan still has to read, namely the keys from `hash` onward. A key has the same hash
- * in every shard.
+ * The keys that a scan still has to read: those in this slot range whose hash is at least `hash`. A scan reads keys in
+ * hash order, and a key has the same hash in every shard.
  */
 export interface ScanRange extends SlotRange {
   readonly hash: number;
@@ -77,7 +77,10 @@ export interface OwnedKeys extends SlotRange {
 export interface Ownership extends OwnedKeys {
   /** The map version at which this ownership took effect, or 0 for the shard's initial ownership. */
   readonly epoch: MapVersion;
-  /** What the shard will own if the hand-over attempt with this epoch commits. Null if it isn't part of an attempt. */
+  /**
+   * What the shard will own if the hand-over attempt that assigned `epoch` commits. Null if the shard isn't taking part
+   * in a hand-over.
+   */
   readonly next: OwnedKeys | null;
 }
 
@@ -95,7 +98,7 @@ export function hasKey(
   return hasSlot(keys, keys.placements.slotOf(database, bytes, start, end));
 }
 
-/** Returns false if `inner` may contain a key that `outer` doesn't. */
+/** Whether `outer` is certain to contain every key of `inner`. */
 export function containsKeys(outer: OwnedKeys, inner: OwnedKeys): boolean {
   if (!hasSlots(inner) || slotCountOf(outer) === SLOT_COUNT) return true;
   if (!containsSlots(outer, inner)) return false;

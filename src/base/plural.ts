@@ -1,6 +1,6 @@
 /** Formats counts for messages. The CLI uses the copy in operations/text.ts, which loads without the rest of base/. */
 
-/** `1 shard`, `3 shards`. */
+/** Formats an amount with its noun, such as `1 shard` or `3 shards`. */
 export function count(amount: number, one: string, many = `${one}s`): string {
   return `${amount} ${amount === 1 ? one : many}`;
 }

@@ -12,7 +12,7 @@ import { ByteReader, ShortBytesError, type ByteWriter, type LogIndex, type Term 
 /** The length of an entry record without its data. */
 export const ENTRY_RECORD_HEAD_BYTES = 20;
 
-/** Writes an entry record. The caller must append any data from `end` onward. */
+/** Writes an entry record, but only the first `end` bytes of its data. The caller must append the rest. */
 export function putEntryRecord(
   w: ByteWriter,
   index: LogIndex,

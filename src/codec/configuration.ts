@@ -4,7 +4,9 @@
  *   u64 version | u8 autoLeave | four lists: voters, outgoing, learners, learnersNext; each u16 count | u32 replica id…
  *   u32 highest id ever | homes: u16 count | (u32 replica id | u32 node id)…
  *
- * In a configuration log entry, this is preceded by a u8 format version (1).
+ * A home is the node that hosts a replica.
+ *
+ * In a configuration log entry, the encoded configuration is preceded by a u8 format version (1).
  */
 import { assert, ByteReader, ByteWriter, type ReplicaId } from '../base/index.js';
 import type { Configuration, ConfigurationCodec, Home } from '../raft/index.js';

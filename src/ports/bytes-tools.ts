@@ -25,8 +25,8 @@ export interface Compressor {
     done: (frames: Uint8Array[]) => void,
   ) => void;
   /**
-   * `plainBytes` is the exact length of the result. A frame with a different length is rejected before any memory is
-   * allocated.
+   * `plainBytes` is the exact length of the result, and determines how much memory is allocated. A frame that holds a
+   * different length is rejected.
    */
   decompress(packed: Uint8Array, plainBytes: number): Uint8Array;
 }

@@ -36,7 +36,7 @@ export interface MessageStream {
    * null if the request isn't traced.
    */
   readonly span?: Span | null;
-  /** The id of that request. */
+  /** The correlation id of the request that `span` describes. */
   readonly correlationId?: string;
   /** The gRPC call's `traceparent` metadata. */
   readonly traceParent?: string;

@@ -21,8 +21,8 @@ export interface TransportFailure {
 
 export interface ClientStreamHandler {
   /**
-   * The node has accepted the stream. This is called once, before any other callback, unless the stream fails first. A
-   * caller that waits for it before writing therefore knows that nothing was sent if `onEnd` comes first.
+   * The node has accepted the stream. This is called once, before any other callback. If the stream fails before it is
+   * accepted, only `onEnd` is called. A caller that waits for `onOpen` before writing then knows that nothing was sent.
    */
   onOpen(): void;
   /** Receives one complete message. The handler takes ownership of the bytes. */

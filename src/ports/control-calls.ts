@@ -17,7 +17,7 @@ import type { Caller, CloseListener } from './listeners.js';
 
 export const LOG_LEVEL_MS_MAX = 24 * 3_600_000;
 export const PROFILE_MS_MAX = 300_000;
-/** The longest write pause that a cut may request. */
+/** The longest write pause that a backup may request for a cut, which is a consistent point across all shards. */
 export const CUT_PAUSE_MS_MAX = 5000;
 export const SPLIT_PARTS_MAX = 64;
 
@@ -111,7 +111,7 @@ export type ControlHandler = <M extends ControlMethod>(
 
 /** The handlers for one client's calls. They enforce the user's permissions. */
 export interface CallHandlers {
-  /** Why the client isn't logged in, if it isn't. A cache call can fail with this before its request is read. */
+  /** Why the client isn't logged in, or null if it is. A cache call can fail with this before its request is read. */
   readonly refusal: CacheFailure | null;
   readonly control: ControlHandler;
   /** Rejects every call with `NOT_INITIALIZED` until the node is a member of a cluster. */
@@ -124,7 +124,7 @@ export interface RpcHandlers {
   logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
   /** Handles `hello` without a login, so that nodes that contact each other aren't counted as clients. */
   readonly answerHello?: ControlHandler;
-  /** Whether the connection isn't logged in and would need credentials. Such a connection is closed after a timeout. */
+  /** Whether the connection needs to log in and hasn't done so. Such a connection is closed after a timeout. */
   readonly lacksLogin: (caller: Caller) => boolean;
   /** The status for the standard health service. Called for every check, and a few times per second for watchers. */
   readonly ready: () => boolean;

@@ -8,7 +8,10 @@ export interface LogSizes {
   readonly journalBytes: number;
   /** The unit in which a power loss may tear a write. Must be at least 64 and must divide `journalBytes`. */
   readonly sectorBytes: number;
-  /** A generation is closed once it has this many bytes of entries. */
+  /**
+   * Entries are stored in a series of databases, called generations. A generation is closed once it has this many bytes
+   * of entries.
+   */
   readonly generationBytes: number;
 }
 
@@ -151,8 +154,8 @@ export interface ColdStore {
   /** Returns a new, empty space. It uses no resources until its first `put`. */
   createSpace(): ColdSpace;
   /**
-   * Whether writers should pause because too many records are waiting for the disk. If so, `resume` is called once when
-   * they can continue, no matter how often it was passed in.
+   * Whether writers should pause because too many records are waiting for the disk. If so, `resume` is called when they
+   * can continue. A function that was passed in several times is called only once.
    */
   mustWait(resume: () => void): boolean;
 }
@@ -177,5 +180,8 @@ export interface ColdDisk {
   close(done: Done): void;
 }
 
-/** Deletes the directory's contents in the background. Nothing is created there until the first write. */
+/**
+ * Opens a cold disk in a directory, whose old contents are deleted in the background. Nothing is created there until
+ * the first write.
+ */
 export type OpenColdDisk = (folder: string) => ColdDisk;

@@ -46,7 +46,7 @@ export type ClusterEventKind = keyof typeof EVENT_SEVERITIES;
 export interface EventSubject {
   /** Defaults to the node that records the event. Use 0 for no node. */
   readonly node?: NodeId;
-  /** Default: none. */
+  /** The shard that the event concerns, if any. */
   readonly shard?: GroupId;
 }
 

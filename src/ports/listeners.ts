@@ -12,8 +12,8 @@ export interface ByteStream {
   /** See `Caller.subject`. Absent without TLS. */
   readonly subject?: string;
   /**
-   * Queues the bytes. A write of `COPIED_WRITE_BYTES` or more must not be modified afterward. Returns false if the
-   * queue is full, in which case the caller must wait for `onDrain`.
+   * Queues the bytes. If there are `COPIED_WRITE_BYTES` or more, they aren't copied and must not be modified afterward.
+   * Returns false if the queue is full, in which case the caller must wait for `onDrain`.
    */
   write(bytes: Uint8Array): boolean;
   /** Returns the number of queued bytes. */
@@ -78,9 +78,9 @@ export interface HttpRequest {
   /** Reads the body. If the body is too large, too slow or incomplete, `done` receives an error code instead. */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
   /**
-   * Reads the next piece of a body of any size. A piece has about `bytes` bytes, fewer at the end of the body, and none
-   * after the end. Backpressure holds the client between calls. `done` receives null if the body is cut short or the
-   * piece arrives too slowly.
+   * Reads the next piece of a body of any size. A piece has about `bytes` bytes. The last piece may be shorter, and an
+   * empty piece marks the end of the body. Between calls, backpressure makes the client wait. `done` receives null if
+   * the body is cut short or the piece arrives too slowly.
    */
   readPiece(bytes: number, done: (piece: Uint8Array | null) => void): void;
   /** Starts a streaming response with status 200. Any other response is ignored from then on. */
@@ -131,6 +131,9 @@ export interface Network {
 }
 
 export interface AllowLists {
-  /** Allows connections only from these networks, or from anywhere if null. Closes connections that no longer match. */
+  /**
+   * Allows connections only from these networks, or from anywhere if null. Closes open connections that no longer
+   * match, except on the peer listener.
+   */
   set(listener: ListenerKind, networks: readonly Network[] | null): void;
 }

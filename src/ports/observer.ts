@@ -38,8 +38,8 @@ export interface ReplicaObserver {
   ): void;
   onCommit(node: NodeId, group: GroupId, replica: ReplicaId, commit: LogIndex, term: Term): void;
   /**
-   * An entry was applied, and `hash()` returns the resulting state hash. Entries of kind 0 went to the state machine,
-   * which is passed along for checkers that inspect it.
+   * An entry was applied, and `hash()` returns the resulting state hash. Only entries of kind 0 (normal entries) go to
+   * the state machine. `machine` is that state machine, for checkers that inspect it.
    */
   onApply(
     node: NodeId,

@@ -43,7 +43,10 @@ export interface PeerHandlers {
    * not again until a connection has succeeded. A firewall can also trigger it for a live node.
    */
   onEnded?(node: NodeId): void;
-  /** A node rejected the handshake. See codec/peer/handshake.ts for the values of `reason`. */
+  /**
+   * The handshake with a node that this node dialed ended in a rejection. See codec/peer/handshake.ts for the values of
+   * `reason`.
+   */
   onRefused?(by: NodeId, reason: string): void;
   /** A different node from this cluster responded at the expected node's address. */
   onOtherNode?(found: PeerIdentity, address: string): void;
@@ -66,8 +69,8 @@ export interface PeerNetwork {
   ): void;
   /**
    * Sets a node's latest startup as recorded by the meta group. Call this after `start`. From then on, the peer is
-   * rejected if it is from an earlier startup, has the same boot number with a different nonce, or was removed from the
-   * cluster. Existing links to such a peer are closed.
+   * rejected if it has a lower boot number, or the same boot number with a different nonce. With `removed`, it is
+   * always rejected. Existing links to a rejected peer are closed.
    */
   setLastStart(node: NodeId, start: PeerStart | 'removed'): void;
   /** Sets or changes a peer's address. Links are opened by the first `send` and then kept open. */

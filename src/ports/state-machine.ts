@@ -13,8 +13,8 @@ export interface SnapshotSource {
    */
   next(bytesMax: number): Uint8Array | null;
   /**
-   * The fraction of the snapshot's items (0 to 1) that have since been overwritten. Their memory isn't freed until
-   * `release`, so the higher this is, the more CPU time the reader should spend to finish.
+   * The fraction of the snapshot's items (0 to 1) that have been overwritten since the snapshot was taken. Their memory
+   * isn't freed until `release`. The higher this fraction, the more CPU time the reader should spend to finish soon.
    */
   readonly garbageShare?: number;
   /**
@@ -45,9 +45,9 @@ export interface SnapshotLoader {
 }
 
 /**
- * Recomputes the hash of all items at one index from their bytes in memory, and compares it with the incrementally
- * maintained hash. It runs in steps while later entries are applied, and pins the items from its index in memory until
- * it finishes or is dropped.
+ * Recomputes the hash of all items at one log index from their bytes in memory, and compares it with the incrementally
+ * maintained hash. It runs in steps while later entries are applied. The items as of that index stay in memory until
+ * the rehash finishes or is dropped.
  */
 export interface StateRehash {
   /** Does a bounded amount of work. Returns false after the last step. */
@@ -67,7 +67,10 @@ export interface StateRehash {
  * state and results on every replica and in every version of Quorate.
  */
 export interface StateMachine {
-  /** Applies an entry. `data` must not be modified afterward. `results` may be called until `isPaused` is false. */
+  /**
+   * Applies an entry. `data` must not be modified afterward. If the entry is paused partway (`isPaused`), `results` may
+   * also be called later, until the entry is fully applied.
+   */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
   /**
    * Whether the last entry has work left, because it is paused or has large values that still have to be copied and

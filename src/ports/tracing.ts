@@ -1,7 +1,7 @@
 /**
  * Tracing spans for requests inside a node (docs/operations/tracing.md). The request log is built from them too. An
  * embedded node without `tracing.endpoint` has no tracer, and a request that is neither sampled nor logged has no span.
- * Callers check for that first, so untraced requests have no other overhead.
+ * Callers check for a missing tracer or span first, and that check is the only overhead for untraced requests.
  */
 import type { MonoMs } from '../base/index.js';
 
@@ -22,16 +22,17 @@ export interface Span {
   /** Ends the span, with an error code if the request failed. Later calls are ignored. */
   end(error?: string | null): void;
   /**
-   * Call this when the result is ready. Ends the span and a `reply` child span once this turn's replies are written.
+   * Call this when the result is ready. It starts a `reply` child span, and ends both spans once the replies of this
+   * event loop turn have been written.
    */
   endWithReply(error: string | null): void;
 }
 
 export interface Tracer {
   /**
-   * Starts the span for a client's request, or returns null if the request isn't sampled. `traceParent` is the value
-   * that the client sent, or empty. If it is valid, it determines sampling. `client` is the client's address. Pass
-   * `correlationId` if the request already has one; it becomes the id of a new trace.
+   * Starts the span for a client's request. Returns null if the request isn't sampled, logged or part of a client
+   * trace. `traceParent` is the value that the client sent, or empty. If it is valid, it determines sampling. `client`
+   * is the client's address. Pass `correlationId` if the request already has one; it becomes the id of a new trace.
    */
   beginRequest(
     protocol: 'resp' | 'grpc' | 'http',

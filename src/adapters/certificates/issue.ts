@@ -21,7 +21,7 @@ import {
 } from '@peculiar/x509';
 import { QuorateError } from '../../base/errors/index.js';
 
-/** Chosen for small keys and fast handshakes. */
+/** ECDSA with P-256 has small keys and fast handshakes. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;
 /** Certificates are backdated by this much, because other machines' clocks may be behind. */
@@ -68,7 +68,8 @@ export async function issueCertificate(
   }
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
   const isNode = hosts.length > 0;
-  // A node is both a server and a client of other nodes. Having both purposes is what distinguishes it from a client.
+  // A node acts as both a TLS server and a TLS client of other nodes, so its certificate has both purposes. A client's
+  // certificate has only `clientAuth`.
   const purposes = isNode
     ? [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth]
     : [ExtendedKeyUsage.clientAuth];

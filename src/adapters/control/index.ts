@@ -1,6 +1,6 @@
 /**
- * What the CLI needs to call a node. This is a separate entry because loading all of the adapters takes longer than
- * most commands do.
+ * What the CLI needs to call a node. This is a separate entry point, because loading all of the adapters would take
+ * longer than running most commands.
  */
 export { authorizationOf } from '../grpc/channels.js';
 export { createGrpcControlClient } from '../grpc/control-client.js';

@@ -9,7 +9,7 @@ import type { AuditFiles, AuditLine } from '../../ports/index.js';
 export interface AuditFileOptions {
   readonly folder: string;
   readonly fileBytesMax: number;
-  /** The number of rotated files to keep for each kind. */
+  /** The number of rotated files to keep for each audit log. */
   readonly filesKept: number;
 }
 

@@ -52,7 +52,7 @@ class LevelColdDisk implements ColdDisk {
   }
 
   write(writes: readonly ColdWrite[], done: Done): void {
-    // A chained batch would keep its bytes until a full garbage collection.
+    // Pass the batch as an array, because the library's chained batch keeps its bytes until a full garbage collection.
     const batch = writes.map(({ key, value }) =>
       value === null ? ({ type: 'del', key } as const) : ({ type: 'put', key, value } as const),
     );

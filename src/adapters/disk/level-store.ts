@@ -30,7 +30,8 @@ const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
   compression: false,
-  // LevelDB makes two system calls per block when it writes a table, and the log is only read in long ranges.
+  // Large blocks are cheaper to write, because LevelDB makes two system calls per block. They don't slow down reads,
+  // because the log is only read in long ranges.
   blockSize: 64 * 1024,
 } as const;
 /** The maximum number of open files, if the process's open file limit is high enough. */
@@ -43,9 +44,12 @@ const SCAN_STEP_BYTES = 1024 * 1024;
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Returns the log's ports for a journal of this size. Under load, one drain of the journal fills LevelDB's write
- * buffer, so the buffer never holds the data of two drains. A generation stays below the 100 MiB at which LevelDB
- * starts moving tables to the next level.
+ * Returns the store opener and the sizes for a log whose journal has `journalBytes`. See
+ * docs/decisions/0098-journal-and-generations.md for the terms.
+ *
+ * A drain moves data from the journal into LevelDB. Under load, one drain is enough to fill LevelDB's write buffer, so
+ * the buffer never holds the data of two drains. A generation (one LevelDB database of entries) stays below 100 MiB,
+ * the size at which LevelDB starts moving tables to the next level.
  */
 export function levelLog(
   journalBytes: number,
@@ -57,7 +61,10 @@ export function levelLog(
   };
 }
 
-/** On Windows, the system's part of the message is in the user's language, so there the manifest itself is checked. */
+/**
+ * Whether a LevelDB error message means that a file is missing. Windows translates its part of the message into the
+ * user's language, so this also checks whether the manifest that the message names exists.
+ */
 function reportsMissingFile(message: string): boolean {
   const manifest = /IO error: (.*MANIFEST-\d+): /.exec(message)?.[1];
   return MISSING_FILE.test(message) || (manifest !== undefined && !existsSync(manifest));
@@ -70,7 +77,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
     const guard = new CrashLoopGuard(path);
     const open = async (): Promise<Level> => {
       await guard.begin();
-      // The library would make the directory world-readable, and someone else may have created the data directory.
+      // Create the directory here, because the library would make it world-readable. The data directory may not protect
+      // it, because someone else may have created that directory.
       await mkdir(path, { recursive: true, mode: 0o700 });
       const level: Level = new ClassicLevel<Uint8Array, Uint8Array>(path, options);
       await level.open();
@@ -123,8 +131,9 @@ class LevelStore implements OrderedStore {
   private writing = false;
   private failure: Error | null = null;
   /**
-   * Written batches, kept for reuse. The library frees a batch only in a full garbage collection, and V8 doesn't know
-   * the batch's size, so it sees no reason to run one. New batches would keep every log byte in memory until then.
+   * Written batches, kept for reuse. The library frees a batch only in a full garbage collection, and V8 doesn't
+   * schedule one because it doesn't know the batch's size. Without reuse, every byte written to the log would stay in
+   * memory until the next full collection.
    */
   private readonly spareBatches: NativeBatch[] = [];
 
@@ -249,7 +258,8 @@ function codeOf(cause: unknown, text: string): string | null {
 // when the compaction resumes.
 //
 // A file in the store's directory therefore counts attempts to open it, and is removed once an attempt has survived for
-// a while. After two crashes, the store is first opened in a child process. If that crashes too, the store is rejected.
+// a while. After two crashes, the store is first opened in a child process. If the child crashes too, opening fails
+// with `LOG_UNUSABLE`.
 
 /** Pending compactions start when the store is opened, so an attempt that survives this long has succeeded. */
 const SUCCESS_MS = 5_000;
@@ -280,8 +290,8 @@ export class CrashLoopGuard {
   }
 
   /**
-   * Records that the attempt didn't crash the process, whether or not it succeeded. If the counter can't be removed,
-   * the worst case is an extra trial.
+   * Records that the attempt to open the store didn't crash the process, whether or not it succeeded. If the counter
+   * file can't be removed, the worst case is an unnecessary test in a child process.
    */
   async end(): Promise<void> {
     await rm(this.file, { force: true }).catch(() => undefined);

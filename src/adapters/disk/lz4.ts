@@ -6,7 +6,8 @@
  * Frames are untrusted. Every length is checked against the available bytes, and memory is allocated based on the size
  * that the caller expects. Frame checksums are ignored, because callers have their own CRCs.
  *
- * Results are returned in a buffer that the next call reuses, because allocating costs more than the work itself.
+ * Results are returned in a buffer that the next call reuses, because allocating a new buffer would cost more than
+ * compressing or decompressing.
  */
 import { createRequire } from 'node:module';
 import * as lz4js from 'lz4js';
@@ -27,13 +28,13 @@ const BLOCK_BYTES = new Map([
 ]);
 
 /**
- * Larger frames, which hold one large value, are written uncompressed. A frame is written synchronously, and
- * compressing 8 MiB would block the event loop, including heartbeats, for longer than all other work on such a value.
+ * Input above this size, which is one large value, is stored uncompressed. `compress` is synchronous, so it blocks the
+ * event loop and delays heartbeats. Compressing an 8 MiB value would take longer than all other work on that value.
  */
 const COMPRESSED_BYTES_MAX = 1024 * 1024;
 /**
- * The magic number; version 1 without checksums; blocks of at most 4 MiB; one byte of the xxHash of the previous two
- * bytes.
+ * The header of every frame written here: the magic number, the flags (version 1, no checksums), the maximum block size
+ * (4 MiB), and one byte of the xxHash of the flags and the block size.
  */
 const FRAME_HEADER = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x40, 0x70, 0xdf);
 const WRITTEN_BLOCK_BYTES = 4 * 1024 * 1024;
@@ -137,7 +138,10 @@ function onlyBlockOf(packed: Uint8Array, plainBytes: number): Uint8Array | null 
   return block;
 }
 
-/** The bound for one compressed block is also large enough for the length fields of several uncompressed blocks. */
+/**
+ * The maximum size of a frame for `plain`. LZ4's bound for one compressed block also leaves enough space for the length
+ * fields of several uncompressed blocks.
+ */
 function frameBytesMax(plain: Uint8Array): number {
   return FIRST_BLOCK_AT + lz4js.compressBound(plain.length) + 4;
 }

@@ -42,7 +42,7 @@ export function createLoggedAuditFiles(logger: Logger): AuditFiles {
   };
 }
 
-/** A run that grows longer than this is split in two. */
+/** Records are kept in sorted arrays, called runs. A run with more records than this is split in two. */
 const RUN_RECORDS_MAX = 256;
 
 /**
@@ -130,7 +130,10 @@ interface KeptRecord {
   readonly value: Uint8Array;
 }
 
-/** Invariant: there is at least one run, and none is empty unless it is the only one. */
+/**
+ * Records in key order, divided into runs. Invariant: there is at least one run, and a run can be empty only if it is
+ * the only run.
+ */
 class SortedRecords {
   private readonly runs: KeptRecord[][] = [[]];
 
@@ -150,13 +153,13 @@ class SortedRecords {
     if (run.length === 0 && this.runs.length > 1) this.runs.splice(runAt, 1);
   }
 
-  /** From `first` (inclusive) to `end` (exclusive). */
+  /** Yields the records with keys from `first` (inclusive) to `end` (exclusive). */
   *between(first: string, end: string): Generator<KeptRecord> {
     for (const run of this.runs.slice(this.runOf(first), this.runOf(end) + 1))
       yield* run.slice(placeOf(run, first), placeOf(run, end));
   }
 
-  /** The last run that starts at or before the key, or else the first run. */
+  /** Returns the index of the last run that starts at or before the key, or 0 if there is no such run. */
   private runOf(key: string): number {
     let [low, high] = [0, this.runs.length - 1];
     while (low < high) {
@@ -189,7 +192,10 @@ function closedError(): Error {
 }
 
 const PAGE_BYTES = 16 * 1024;
-/** There is no disk that could fill up. The key tables' memory limit bounds what is written here. */
+/**
+ * The disk size that is reported, which is practically unlimited. The memory limit for keys already bounds what is
+ * written here.
+ */
 const SPACE_BYTES = 2 ** 50;
 
 /** In-memory files for `--storage memory`. A file is a list of pages, so that it can grow without being copied. */
@@ -255,7 +261,7 @@ export class MemoryFiles implements Files {
     setImmediate(done, null, SPACE_BYTES, SPACE_BYTES);
   }
 
-  /** Creates the directory and its parents if they don't exist. */
+  /** Returns the set of names in a directory. Creates the directory and its parents if they don't exist. */
   private namesIn(folder: string): Set<string> {
     let names = this.folders.get(folder);
     if (names === undefined) {
@@ -266,7 +272,7 @@ export class MemoryFiles implements Files {
     return names;
   }
 
-  /** Returns false if the directory doesn't exist. */
+  /** Stores the file under this path. Returns false if the directory doesn't exist. */
   private link(path: string, file: MemoryFile): boolean {
     const normal = posix.normalize(path);
     const names = this.folders.get(posix.dirname(normal))?.add(posix.basename(normal));
@@ -321,8 +327,8 @@ function missing(path: string): Error {
 }
 
 /**
- * The cold tier's disk for `--storage memory`. Such a node rejects requests to set a rule with `max-disk`, but if the
- * cluster has one anyway, the node must apply the same log as the other replicas.
+ * The cold tier's disk for `--storage memory`. Such a node rejects requests to set a rule with `max-disk`. The cluster
+ * may have such a rule anyway, and the node then needs a cold tier to apply the same log as the other replicas.
  */
 function createMemoryColdDisk(): ColdDisk {
   /** Keyed by hex strings, which sort in the same order as the bytes. */

@@ -134,15 +134,16 @@ class NodeFile implements OpenFile {
   }
 }
 
-/** A file in `synced` mode on a system that has no flag for it. */
+/** A file in `synced` mode on a system without `SYNCED_WRITES_FLAG`. Each write is followed by a sync. */
 class SyncingFile extends NodeFile {
   override write(offset: number, bytes: Uint8Array, done: Done): void {
     super.write(offset, bytes, (error) => (error ? done(error) : this.sync(done)));
   }
 }
 
-// Explains why this process can't access its data directory. It names the file, its owner, and the command that fixes
-// the problem. The usual causes are that the server once ran as root, or that another user created the volume.
+// The code below explains why this process can't access its data directory. The explanation names the file, its owner,
+// and the command that fixes the problem. The usual causes are that the server once ran as root, or that another user
+// created the volume.
 
 /** The process that is denied access. Tests pass a fake one. */
 export interface Caller {
@@ -202,7 +203,7 @@ function mayUse(file: string, isFolder: boolean): boolean {
   }
 }
 
-/** Returns the numeric id if the user has no name, which is common in containers. */
+/** Returns the user's name, or the numeric id if the user has no name, which is common in containers. */
 function nameOf(uid: number): string {
   try {
     const line = readFileSync('/etc/passwd', 'utf8')

@@ -21,7 +21,10 @@ const STORED_NAME = 'settings.json';
 export interface SettingsRequest {
   readonly flags: ReadonlyMap<SettingName, string>;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** A file that must exist. If null, quorate.yaml in the current directory is used if it exists. */
+  /**
+   * The path of the configuration file, which must exist. If null, `QUORATE_CONFIG` names the file. Without that
+   * variable, quorate.yaml in the current directory is used if it exists.
+   */
   readonly configPath: string | null;
 }
 
@@ -43,7 +46,7 @@ export function readSettings(request: SettingsRequest): LoadResult {
   }
 }
 
-/** Writes the file atomically. Called once the node has accepted the directory as its own. */
+/** Writes `settings.json` atomically. Called once the node has verified that it can use this data directory. */
 export function storeSettings(folder: string, text: string): void {
   mkdirSync(folder, { recursive: true });
   const file = path.join(folder, STORED_NAME);

@@ -90,9 +90,9 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
 }
 
 /**
- * The time until the call's deadline, minus the time that the response needs to arrive. A client resets a call whose
- * deadline passes, and after too many resets its connection is closed along with all its calls
- * (docs/reference/grpc.md).
+ * Returns how long the server has to respond: the time until the call's deadline, minus a margin for the response to
+ * arrive. Responding early matters because a client resets a call whose deadline passes. After too many resets, the
+ * server closes the connection along with all its calls (docs/reference/grpc.md).
  */
 function timeToAnswerMs({ timeLeftMs }: ServerCall): number {
   return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs * ANSWER_RATIO);

@@ -3,7 +3,7 @@ import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/gr
 import { CLIENT_NAME_HEADER } from '../../codec/cache/index.js';
 import type { LoginOptions } from '../../ports/index.js';
 
-/** `authorization` is empty for a client that doesn't log in. */
+/** Returns options that add the `authorization` and client name headers to every call. An empty value isn't sent. */
 export function withAuthorization(
   options: ClientOptions,
   authorization: string,
@@ -39,7 +39,7 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
 const OTHER_HOST = /altnames: (.+?)\.? Resolution note:/;
 const CLOSED = /Protocol error|Failed to connect|ECONNRESET|EPIPE/;
 
-/** `isEncrypted` is whether the client uses TLS. */
+/** Turns a grpc-js connection error into a short explanation. `isEncrypted` is whether the client uses TLS. */
 export function connectionFailureText(details: string, isEncrypted: boolean): string {
   if (details.startsWith('Deadline exceeded')) return 'timed out while connecting';
   const known = REASONS.find(([pattern]) => pattern.test(details));

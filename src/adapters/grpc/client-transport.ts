@@ -24,7 +24,10 @@ import type { ClientCredentials } from '../tls/client-tls.js';
 const PIPELINE_PATH = '/quorate.v1.Cache/Pipeline';
 const WATCH_PATH = '/quorate.v1.Cache/Watch';
 const SHARD_MAP_PATH = '/quorate.v1.Cache/WatchShardMap';
-/** A response holds the results of many operations. A server's own limit is 16 MiB by default. */
+/**
+ * The message size limit is high, because one response holds the results of many operations. A server's own limit is 16
+ * MiB by default.
+ */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 
 const CHANNEL_OPTIONS = {
@@ -37,8 +40,8 @@ const CHANNEL_OPTIONS = {
   // Detects connections whose peer has disappeared.
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5000,
-  // With the default of 64 KiB, the client would send a window update for every 32 KiB of responses. With much more,
-  // the reply to a keepalive ping could wait too long behind responses on a slow link.
+  // With the default window of 64 KiB, the client would send a window update for every 32 KiB of responses. With a much
+  // larger window than this one, the reply to a keepalive ping could wait too long behind responses on a slow link.
   'grpc-node.flow_control_window': 512 * 1024,
   'grpc.enable_http_proxy': 0,
   'grpc.enable_retries': 0,

@@ -31,8 +31,8 @@ const CHANNELS_MAX = 64;
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A node's IP address may change after a restart. By default the library would resolve its name again only after 30
-  // s.
+  // A node's IP address may change after a restart. By default, the library would wait 30 seconds before it resolves
+  // the node's name again.
   'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.enable_http_proxy': 0,
   // Nodes in the same process don't share connections, so that a node's connections close when it stops.

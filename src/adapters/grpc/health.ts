@@ -15,9 +15,12 @@ import {
 import { readRequest, type Method, type ServerCall } from './server-call.js';
 
 const LIVENESS = 'liveness';
-/** All names except the last report readiness. The Kubernetes documentation suggests the last two for its probes. */
+/**
+ * The service names that can be checked. `liveness` reports whether the node is alive, and the other names report
+ * whether it is ready. The Kubernetes documentation suggests `readiness` and `liveness` for its probes.
+ */
 const NAMES = ['', 'quorate.v1.Cache', 'readiness', LIVENESS];
-/** How often the status is checked for watchers. */
+/** How often the status is polled, so that changes can be sent to `Watch` calls. */
 const POLL_MS = 100;
 
 export interface HealthService {

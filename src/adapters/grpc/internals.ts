@@ -28,9 +28,12 @@ let uncountedBytes = 0;
 let ballast: WeakRef<Buffer>[] = [];
 
 /**
- * Node.js keeps long header values outside the heap until the next full garbage collection, and V8 doesn't count them
- * when it schedules one, so a flood of large headers would pile up. This allocates the same amount of memory in a form
- * that V8 does count. Its pages are never touched, and only a full collection clears a `WeakRef`.
+ * Makes V8 account for the memory of large headers. Node.js keeps long header values outside the heap until the next
+ * full garbage collection. V8 doesn't count that memory when it schedules collections, so a flood of large headers
+ * would pile up.
+ *
+ * This function therefore allocates the same amount of memory as buffers, which V8 does count. The buffers are never
+ * written, so they use no physical memory. They are held by `WeakRef`s, so that only a full collection frees them.
  */
 export function countHeaderGarbage(bytes: number): void {
   if (bytes <= ORDINARY_HEADER_BYTES) return;
@@ -42,8 +45,9 @@ export function countHeaderGarbage(bytes: number): void {
 }
 
 /**
- * Takes over from grpc-js in receiving a request's bytes as they arrive. The bytes bypass the stream's own buffer,
- * where every one-byte frame of a paused call would be an object that keeps a whole socket read in memory.
+ * Receives a request's bytes as they arrive, in place of grpc-js. The bytes bypass the stream's own buffer. In that
+ * buffer, each frame of a paused call would be a separate object, and even a one-byte frame would keep a whole socket
+ * read in memory.
  */
 export class RequestReader {
   private isPaused = true;

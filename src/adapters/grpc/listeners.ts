@@ -176,8 +176,9 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
 }
 
 /**
- * Some calls need no login, so requests are read before the login is checked, and must therefore be small. The
- * exceptions are the requests that carry a restore's keys and users.
+ * The control methods of the client listener. Some calls need no login, so a request is read before the login is
+ * checked, and must therefore be small. Restore requests carry keys and users and may be large, so their login is
+ * checked first.
  */
 function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
@@ -307,8 +308,9 @@ export function acceptGrpcConnections(
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
     const connection = { socket, caller: null, checksWithoutLogin: 0 };
-    // The same client port can be connected to two of this machine's addresses. Close the older connection, so that one
-    // connection's calls never get the other's login.
+    // Connections are keyed by the client's address and port. Two connections have the same key if the client connects
+    // from one port to two of this machine's addresses. Close the older connection, so that its calls never get the
+    // newer connection's login.
     open.get(peer)?.socket.destroy();
     open.set(peer, connection);
     socket.once('close', () => {

@@ -2,9 +2,9 @@
  * Splits one gRPC call's request stream into messages, and delivers them one at a time. grpc-js would do this without
  * limits: it keeps every frame of an incomplete message, and inflates all compressed messages concurrently.
  *
- * A message that fits within one frame isn't copied. All other bytes are buffered here, and count against the input
- * budget (base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2 flow control makes
- * the client wait while the connection's other calls continue.
+ * A message that fits within one HTTP/2 frame isn't copied. All other bytes are buffered here, and count against the
+ * input budget (base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2 flow control
+ * makes the client wait while the connection's other calls continue.
  */
 import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
@@ -231,7 +231,7 @@ interface Job {
   readonly done: (result: Inflated) => void;
 }
 
-/** At most one for each open call. */
+/** The unfinished inflation jobs. Each open call has at most one. */
 const waiting = new Set<Job>();
 let isBusy = false;
 

@@ -25,8 +25,8 @@ const FILES = [
 ];
 
 /**
- * A method in the form that the library passes to grpc-js. It uses only the stream's `data` and `end` events and two of
- * its methods.
+ * A method in the form that the reflection library passes to grpc-js. `handle` uses only the stream's `data` and `end`
+ * events, and its `write` and `end` methods.
  */
 interface LibraryMethod {
   readonly handle: (stream: EventEmitter & { write(answer: unknown): void; end(): void }) => void;

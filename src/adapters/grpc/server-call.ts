@@ -1,7 +1,7 @@
 /**
  * One gRPC call as the services see it: a grpc-js call with backpressure in both directions and memory accounting.
  *
- * Invariants: the handler is never called from inside any of the call's methods except `listen`. Its `onClose` is
+ * Invariants: of the call's methods, only `listen` may call the handler synchronously. The handler's `onClose` is
  * called once, and nothing is called after it. Once the call has a status, the handler gets only `onClose`.
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
@@ -18,8 +18,8 @@ import { MessageInput, type MessageReceiver } from './message-input.js';
  */
 const HIGH_WATER_BYTES = 64 * 1024;
 /**
- * The object overhead per queued message. Without it, tiny responses could use far more memory than the limits for
- * anonymous calls allow.
+ * The object overhead that is counted for each queued message. If it weren't counted, many tiny responses could use far
+ * more memory than the limits for calls without a login allow.
  */
 const QUEUED_MESSAGE_BYTES = 512;
 
@@ -30,8 +30,8 @@ export type Method = (call: ServerCall) => void;
 export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) => void;
 
 /**
- * State shared by one connection's calls. Counts are negative when memory is released. Exceeding a limit closes the
- * connection.
+ * State shared by one connection's calls. To release memory, a call passes a negative number to the `count…` methods.
+ * Exceeding a limit closes the connection.
  */
 export interface CallConnection {
   readonly caller: Caller;
@@ -57,7 +57,7 @@ export class ServerCall implements MessageReceiver {
   queuedBytes = 0;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
-  /** Null once the call has logged in or closed. */
+  /** The bytes that this call holds while it has no login. Null once the call has logged in or closed. */
   private anonymousBytes: number | null = 0;
   private isFinished = false;
   private isClosed = false;
@@ -105,7 +105,7 @@ export class ServerCall implements MessageReceiver {
     return String(this.headers[name] ?? '');
   }
 
-  /** Infinity if the call has no deadline. */
+  /** The time until the call's deadline, or Infinity if it has none. */
   get timeLeftMs(): number {
     return Math.max(0, Number(this.call.getDeadline()) - Date.now());
   }
@@ -200,8 +200,8 @@ export class ServerCall implements MessageReceiver {
   }
 
   /**
-   * Signals a client that is still sending to stop (RFC 9113, section 8.1). Node.js sends the trailers in this turn's
-   * immediates.
+   * If the client is still sending, this closes the stream to make it stop (RFC 9113, section 8.1). The close is
+   * deferred, because Node.js sends the trailers from a `setImmediate` callback, and they must go first.
    */
   private onStatusSent(): void {
     const { stream } = this;

@@ -27,14 +27,20 @@ import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
 const KIB = 1024;
 const HEADER_BYTES_MAX = 32 * KIB;
-/** Longer than any method's path. grpc-js echoes an unknown path in its response, which no budget accounts for. */
+/**
+ * Request paths are truncated to this length, which is longer than any method's path. grpc-js echoes an unknown path in
+ * its response, and no memory budget accounts for that response.
+ */
 const PATH_LENGTH_MAX = 128;
 /** The per-field overhead that RFC 9113 adds to a header's size. */
 const FIELD_BYTES = 32;
-/** This is large because the per-stream windows provide the backpressure. */
+/** The connection's flow-control window. It can be large, because the per-stream windows provide the backpressure. */
 const CONNECTION_WINDOW_BYTES = 4096 * KIB;
 const STREAM_WINDOW_BYTES = 65_535;
-/** The total of a connection's stream windows before it logs in. A client with more to send has to wait. */
+/**
+ * Until a connection logs in, its streams' flow-control windows add up to at most this size. A client with more to send
+ * has to wait.
+ */
 const WINDOWS_BEFORE_LOGIN_BYTES = 256 * KIB;
 /** Limits on the headers, requests and unread responses of calls without a login, per connection and per server. */
 export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
@@ -78,8 +84,8 @@ export class GrpcServer {
     private readonly options: ServerOptions,
   ) {
     setLogVerbosity(logVerbosity.NONE); // it would write to stderr
-    // The interceptor serves each call, because a registered handler would read the request before the login, and would
-    // read ahead.
+    // Calls are served from an interceptor rather than from a registered handler. For a handler, grpc-js would read the
+    // request before the login is checked, and would read messages before they are needed.
     const serveCall: ServerInterceptor = ({ path }, call) => {
       must(methods.get(path), path)(new ServerCall(call, ...must(this.newStream, 'the stream of a call')));
       return new ServerInterceptingCall(call, { start: ignore });
@@ -120,7 +126,7 @@ export class GrpcServer {
   /** Serves a socket that starts with the HTTP/2 preface. A connection has small limits until its first login. */
   serve(socket: Socket, caller: Caller, hasLogin: boolean): void {
     if (this.isClosing) return void socket.destroy();
-    // Otherwise Node.js would reject a TLS client that doesn't use ALPN.
+    // Mark the socket as HTTP/2. Otherwise, Node.js would reject a TLS client that doesn't use ALPN.
     this.injector.injectConnection(Object.assign(socket, { alpnProtocol: 'h2' }));
     const session = must(this.newSession, 'the session of a connection');
     this.newSession = undefined;

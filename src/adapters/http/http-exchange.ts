@@ -1,6 +1,7 @@
 /**
- * One HTTP request and its response. The body is read only when the node requests it, after the login, and counts
- * against the input budget. Unread responses share one limit for the whole listener.
+ * One HTTP request and its response. The body is read only when the handler asks for it, which is after the login. The
+ * body counts against the input budget (base/input-budget.ts). Responses that clients haven't read yet share one limit
+ * for the whole listener.
  */
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -143,8 +144,8 @@ export class HttpExchange implements HttpRequest {
   ): HttpStream {
     const { response, request } = this;
     const { socket } = request;
-    // Closing the stream also closes the connection. A pipelined response that is still waiting can detect that only
-    // through the socket.
+    // Listen for the socket's close event, because the stream and its connection close together. A pipelined response
+    // that is still waiting for earlier responses gets no close event of its own.
     const onClose = (): void => handler.onClose();
     if (socket.destroyed) setImmediate(onClose);
     else socket.once('close', onClose);

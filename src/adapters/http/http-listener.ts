@@ -22,21 +22,22 @@ import { HttpExchange, UnsentResponses } from './http-exchange.js';
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
 /**
- * The time limit for a whole body, which is enough for a large value, or for each piece of a body that is read in
- * pieces.
+ * The time limit for receiving a request body, which is long enough for a large value. If the body is read in pieces,
+ * the limit applies to each piece.
  */
 const BODY_MS_MAX = 60_000;
 const BACKLOG = 1024;
 /** A connection with more pending requests than this is closed. */
 export const PIPELINED_MAX = 32;
-/** Enough for a request line and a few headers. */
+/** The options for Node's HTTP server. The header limits are enough for a request line and a few headers. */
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
   /** A restore's body can be any size, so http-exchange.ts enforces the body timeout instead. */
   requestTimeout: 0,
   /**
-   * Longer than load balancers keep an idle connection, so that they never send a request on one that is being closed.
+   * This is longer than load balancers keep an idle connection. A load balancer therefore never sends a request on a
+   * connection that the node is closing.
    */
   keepAliveTimeout: 65_000,
   /** How often Node.js checks the header timeout. */
@@ -131,8 +132,8 @@ function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakS
 }
 
 /**
- * Every connection starts without a login, so this fraction of the limit is reserved for such connections. Otherwise,
- * new connections would close each other.
+ * This fraction of the connection limit is reserved for connections without a login. Every connection starts without
+ * one, so with no reserve, each new connection would close the previous one before it could log in.
  */
 const NEWCOMER_SHARE = 1 / 16;
 
@@ -144,9 +145,9 @@ interface Connection {
 }
 
 /**
- * Tracks the HTTP listener's open connections, and picks one to close at the limit. Connections without a login are
- * closed first. Otherwise the user with the most connections loses one, so that no client can interrupt another user's
- * downloads and watches.
+ * Tracks the HTTP listener's open connections, and picks one to close at the limit. If connections without a login
+ * exceed their reserved share, the oldest of them is closed. Otherwise, the user with the most connections loses one,
+ * so that no client can interrupt another user's downloads and watches.
  */
 class Connections {
   /**

@@ -52,7 +52,9 @@ const NONCE = new Uint8Array(12);
  */
 const SEALED_BYTES = PUBLIC_KEY_BYTES + 4 + SECRET_KEY_BYTES + TAG_BYTES;
 
-/** An offer and the keys that it refers to. They stay the same throughout the handshake. */
+/**
+ * This side's offer, and the secret and token that the offer refers to. They stay the same throughout the handshake.
+ */
 export interface OwnSide {
   readonly offer: KeyOffer;
   readonly secret: ClusterSecret | null;
@@ -62,7 +64,10 @@ export interface OwnSide {
 export type Outcome =
   | Refusal
   | { readonly kind: 'accepted'; readonly hasKey: boolean }
-  /** The outcomes of a fetch, for the dialer and the listener. The connection isn't used afterward. */
+  /**
+   * When the secret is fetched, the dialer's outcome is `fetched` and the listener's is `given`. The connection isn't
+   * used afterward.
+   */
   | { readonly kind: 'fetched'; readonly fetched: FetchedSecret }
   | { readonly kind: 'given' };
 

@@ -36,7 +36,10 @@ import {
   type Send,
 } from './handshake.js';
 
-/** A rejected node redials every second, so a rejection older than this is no longer reported. */
+/**
+ * How long a rejection is reported as a problem. A rejected node redials every second, so an older rejection is out of
+ * date.
+ */
 const PROBLEM_MS = 10_000;
 const PROBLEMS_MAX = 64;
 /** Each reason is logged at most once per interval, regardless of the number of addresses. */
@@ -104,7 +107,8 @@ export abstract class Keyring implements NodeAuthenticator {
     const side = this.side(address, isFetch, this.isOpen(isCertified));
     const outcome = yield* dialerHandshake(side, send);
     this.refusedAt.delete(address);
-    // Right after `init`, some members don't know about the new cluster yet.
+    // Don't report a fetch that fails with `other_cluster`. Right after `init`, some members don't know about the new
+    // cluster yet.
     if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
     if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
     this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
@@ -142,7 +146,7 @@ export abstract class Keyring implements NodeAuthenticator {
     logger.warn('a connection between nodes was rejected', { [direction]: address, reason, text });
   }
 
-  /** A node that has the secret no longer needs a token. */
+  /** Returns what is wrong with this server's join token, or null. A node that has the agreed secret needs no token. */
   private tokenProblem(): string | null {
     const stage = this.#credentials.secret?.stage;
     if (stage === 'agreed') return null;

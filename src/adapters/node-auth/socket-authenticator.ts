@@ -78,7 +78,10 @@ export class SocketAuthenticator extends Keyring {
   }
 }
 
-/** On the peer port, TLS accepts only node certificates (tls/tls-acceptor.ts, tls/peer-dialer.ts). */
+/**
+ * Whether the other side presented a node certificate. Any verified certificate counts, because TLS on the peer port
+ * accepts only node certificates (tls/tls-acceptor.ts, tls/peer-dialer.ts).
+ */
 function isCertified(socket: Socket): boolean {
   return socket instanceof TLSSocket && socket.authorized;
 }

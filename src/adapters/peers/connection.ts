@@ -1,7 +1,8 @@
 /**
- * One TCP connection between two nodes, from the first byte of the handshake until it closes. The node that opened it
- * sends its frames on it, and the node that accepted it sends only the welcome and keep-alives. Malformed data closes
- * only this connection. It reports events to its owner, which manages the links.
+ * One TCP connection between two nodes, from the first byte of the handshake until it closes. Frames flow in one
+ * direction, from the node that opened the connection. The node that accepted it sends only keep-alives and its
+ * handshake reply (the welcome). Malformed data closes only this connection. The connection reports events to its
+ * owner, which manages the links (network.ts).
  */
 import type { Socket } from 'node:net';
 import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
@@ -177,19 +178,25 @@ function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
   return code !== undefined && errno === undefined;
 }
 
-/** The size of a shared segment. It fits one turn's small frames, or a checkpoint chunk (128 KiB) with its headers. */
+/**
+ * The size of a segment, which is a send buffer that small frames share. It fits the small frames of one event loop
+ * turn, or a checkpoint chunk (128 KiB) with its headers.
+ */
 const SEGMENT_BYTES = 132 * 1024;
-/** Only one piece is written ahead. With more, small frames would wait longer. */
+/**
+ * How many unsent bytes the socket may hold, which is one piece of a large frame. With more, small frames would wait
+ * longer.
+ */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
 /** Free segments to keep for later turns (2 MiB). */
 const FREE_SEGMENTS_MAX = 16;
 /**
- * Without this limit, a socket that accepts everything immediately would block the event loop until the whole queue is
- * sent.
+ * The maximum number of large-frame pieces written per event loop turn. Without this limit, a socket that accepts
+ * everything immediately would block the event loop until the whole queue is sent.
  */
 const PIECES_PER_TURN_MAX = 8;
 
-/** Bytes for the socket. */
+/** A send buffer, and the number of bytes in it. */
 interface Segment {
   /** Empty for a piece of a large frame. */
   readonly buffer: Uint8Array;
@@ -212,7 +219,7 @@ export class SegmentPool {
 /**
  * One peer connection's send queue. A small frame is copied once, with its header, into a segment, which is a buffer
  * that is passed to the socket. Small frames share segments, so that all of a turn's frames go out in one write. A
- * large frame is cut into pieces only as the socket accepts them, so its size has no up-front cost.
+ * large frame is cut into pieces only as the socket accepts them, so the work is spread over time.
  *
  * There are two lanes:
  *   - `express` holds segments of small frames. On the bulk channel it also holds the large frames, in order.
@@ -226,11 +233,14 @@ export class SegmentPool {
 export class Outbox {
   /** Bytes that are queued but not yet written. */
   bytes = 0;
-  /** The part of `bytes` that belongs to frames with a body, until their last piece is passed to the socket. */
+  /**
+   * The part of `bytes` that belongs to frames from `addWithBody`. A frame counts until its last piece is passed to the
+   * socket.
+   */
   bodyBytes = 0;
   /** The part of `bytes` that belongs to forward frames in `large`. */
   forwardBytes = 0;
-  /** The number of frames with a body, which a small frame would overtake. */
+  /** The number of queued frames from `addWithBody`. A small frame would overtake them. */
   bodyFrames = 0;
   private express: (Segment | FrameCutter)[] = [];
   private large: { readonly cutter: FrameCutter; readonly bodyBytes: number }[] = [];

@@ -4,8 +4,8 @@
  * connections that go silent or don't complete their handshake.
  *
  * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md).
- * There is one write per turn and connection: frames sent during an event loop callback are collected, and written when
- * it returns.
+ * Frames that are sent during one event loop callback (a turn) are collected. When the callback returns, they go out in
+ * one write per connection.
  */
 import type { Socket } from 'node:net';
 import {
@@ -51,7 +51,7 @@ import { NodePort } from './node-port.js';
 
 /** The interval of the periodic checks, which is a quarter of the keep-alive interval. */
 const HOUSEKEEPING_MS = 250;
-/** If a check runs later than this, this process was stalled. */
+/** If more time than this passes between two periodic checks, this process was stalled. */
 const STALL_MS = 1000;
 /**
  * A keep-alive is sent after this much idle time. Keep-alives only detect dead connections. Node liveness is based on
@@ -403,7 +403,10 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 }
 
-/** Rejections that fence off a node that must not take part. All other rejections are mismatches. */
+/**
+ * The `fenced_total` label for each rejection that keeps a node out of the cluster. Other rejections, such as a version
+ * mismatch, aren't counted in that metric.
+ */
 const FENCED_KINDS: ReadonlyMap<string, string> = new Map([
   ['WRONG_CLUSTER', 'wrong_cluster'],
   ['OLD_DATA_DIRECTORY', 'old_data_directory'],
@@ -453,13 +456,14 @@ class PeerCounters {
 const MIB = 1024 * 1024;
 /** Maximum bytes queued per link. An empty queue also accepts a single larger frame. */
 const QUEUE_BYTES_MAX: Record<PeerChannel, number> = { raft: 32 * MIB, forward: 16 * MIB, bulk: 4 * MIB };
-/** Frames with a body have their own limit, so that they never crowd out a heartbeat. */
+/** The queue limit for frames from `sendLarge`. It is separate, so that they never crowd out a heartbeat. */
 const BODIES_BYTES_MAX = 64 * MIB;
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 /**
- * The backoff grows to this fraction of the time that a node has been absent, up to a limit, so that dead members cost
- * little. A restarted node connects on its own, and this node then connects back immediately.
+ * The reconnect backoff can grow to this fraction of the time that a node has been absent, up to
+ * `ABSENT_BACKOFF_MS_MAX`, so that dead members cost little. A long backoff doesn't delay a restarted node. That node
+ * connects on its own, and this node then connects back immediately.
  */
 const ABSENT_BACKOFF_RATIO = 1 / 10;
 const ABSENT_BACKOFF_MS_MAX = 10_000;
@@ -467,8 +471,9 @@ const ABSENT_BACKOFF_MS_MAX = 10_000;
 const STABLE_MS = 1000;
 
 /**
- * The bytes that count toward a channel's queue limit, excluding frames that have a body. Once forward frames are in
- * the `large` lane, the segments ahead of them count toward the forward channel's total.
+ * Returns the bytes that count toward a channel's queue limit. Frames from `sendLarge` don't count. Forward frames
+ * count toward the forward channel only when they are in the outbox's `large` lane. `PIECE_BYTES_MAX` is then added for
+ * the small frames that are queued ahead of them.
  */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
@@ -517,7 +522,8 @@ export interface LinkDeps {
  *   4. A accepts b2. It has no older incoming connection, so nothing breaks.
  *
  * If the outgoing connection can't be opened, the incoming one stays. While there is an incoming connection, frames are
- * queued even before the outgoing one is open, because the response to a first request is ready before then.
+ * queued even before the outgoing one is open. Otherwise, the response to the other node's first request would be
+ * dropped.
  */
 class PeerLink {
   private out: PeerConnection | null = null;
@@ -534,11 +540,11 @@ class PeerLink {
   private attempts = 0;
   /** `onEnded` was called, and there has been no connection since. */
   private hasReportedEnd = false;
-  /** The last attempt reached a different node, which has the address now. */
+  /** The last connection attempt reached a different node, which now has this node's former address. */
   private foundOtherNode = false;
   /**
-   * The time since which every connection attempt has found no process or a different node. Null if the last attempt
-   * found the right node.
+   * Since when the node has been absent, which means that every connection attempt was refused or reached a different
+   * node. Null if the node isn't absent.
    */
   private absentSinceMs: MonoMs | null = null;
   private cancelRetry: CancelTimer | null = null;
@@ -799,8 +805,9 @@ class PeerLink {
   }
 
   /**
-   * Starts at 50 ms and doubles with every failure up to 1 s, or more for a node that has been absent for a long time.
-   * Up to half is subtracted as jitter, so that nodes don't connect in lockstep.
+   * Returns the delay before the next connection attempt. It starts at 50 ms and doubles with every failure. The limit
+   * is 1 s, or up to 10 s for a node that has been absent for a long time. Up to half of the delay is subtracted as
+   * jitter, so that nodes don't connect in lockstep.
    */
   private backoffMs(): number {
     const absentMs = this.absentSinceMs === null ? 0 : this.deps.clock.monoMs() - this.absentSinceMs;

@@ -1,16 +1,16 @@
 /**
  * The peer port. It serves two protocols: the peer links' frames (network.ts), and gRPC for control calls between nodes
- * (grpc/listeners.ts). A connection's first four bytes distinguish them. HTTP/2 starts with `PRI `, which a frame
- * can't, because that would be a length of 1.3 GB. If the nodes have certificates, the port uses TLS, and these are the
- * first bytes inside the TLS stream.
+ * (grpc/listeners.ts). A connection's first four bytes distinguish them. HTTP/2 starts with `PRI `. A frame starts with
+ * its length, and those bytes would mean an impossible 1.3 GB. If the nodes have certificates, the port uses TLS, and
+ * the bytes are read from inside the TLS stream.
  *
  * Each protocol has its own listener. The address stays open while there is at least one listener, and connections for
  * a protocol without a listener are closed.
  *
  * Before either protocol starts, the other side must authenticate as a node (node-auth/handshake.ts).
  *
- * Invariant: at most `UNIDENTIFIED_MAX` connections haven't reached a listener yet, and each step before that has a
- * timeout.
+ * Invariant: at most `UNIDENTIFIED_MAX` connections are waiting to reach a listener. Each step on the way (TLS,
+ * authentication and protocol detection) has a timeout.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { equalBytes } from '../../base/index.js';
@@ -20,7 +20,7 @@ import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 
-/** All other nodes may connect at the same time. */
+/** The accept queue is long, because all other nodes may connect at the same time. */
 const BACKLOG = 512;
 const UNIDENTIFIED_MAX = 256;
 const UNIDENTIFIED_MS = 2000;
@@ -33,7 +33,10 @@ type ListenDone = (error: Error | null, bound: string, close: CloseListener) => 
 interface OpenAddress {
   readonly server: Server;
   readonly listeners: Partial<Record<NodeProtocol, Accept>>;
-  /** Keyed by remote address, which is the same for a TCP connection and the TLS connection inside it. */
+  /**
+   * Connections that haven't reached a listener yet. They are keyed by remote address, which is the same for a TCP
+   * connection and the TLS connection inside it.
+   */
   readonly unidentified: Map<string, Socket>;
   /** The outcome of listening, once it is known, and the callbacks that wait for it. */
   outcome: { readonly error: Error | null; readonly bound: string } | null;
@@ -121,7 +124,10 @@ export class NodePort {
   }
 }
 
-/** Closes the oldest connection from the host that has the most, so that a flood from one host can't lock out nodes. */
+/**
+ * Finds the host with the most unidentified connections, and closes its oldest one. A flood from one host therefore
+ * can't lock out other nodes.
+ */
 function closeOneOf(unidentified: Map<string, Socket>): void {
   const counts = new Map<string | undefined, number>();
   for (const { remoteAddress } of unidentified.values())

@@ -5,9 +5,9 @@ import type { Done } from '../../ports/index.js';
 import { IS_LINUX, IS_MACOS, IS_WINDOWS } from './operating-system.js';
 
 /**
- * The flag for `open` that makes every write durable, or null if each write must be followed by a sync. On macOS,
- * O_DSYNC leaves the data in the drive's cache, which only Node's `fsync` and `fdatasync` flush (with F_FULLFSYNC). On
- * Windows, Node.js doesn't define the flag.
+ * The flag for `open` that makes every write durable, or null if each write must be followed by a sync. It is null on
+ * macOS, because O_DSYNC leaves the data in the drive's cache there. Node's `fsync` and `fdatasync` do flush that cache
+ * (with F_FULLFSYNC). It is also null on Windows, where Node.js doesn't define O_DSYNC.
  */
 export const SYNCED_WRITES_FLAG: number | null = IS_LINUX ? fs.constants.O_DSYNC : null;
 
@@ -26,8 +26,9 @@ export function syncFolder(folder: string, done: Done): void {
 }
 
 /**
- * Call this after native code has called plain fsync(2) for files in the directory. On macOS, that leaves their data in
- * the drive's cache, and any sync through Node.js flushes the whole cache. Elsewhere, `done` is called synchronously.
+ * Call this after native code has called plain fsync(2) for files in the directory. On macOS, plain fsync leaves the
+ * data in the drive's cache. Any sync through Node.js flushes that whole cache, so this syncs the directory. On other
+ * systems, it just calls `done` synchronously.
  */
 export function flushDriveCache(folder: string, done: Done): void {
   if (IS_MACOS) syncFolder(folder, done);

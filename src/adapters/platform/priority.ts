@@ -5,7 +5,10 @@ import os from 'node:os';
 /** This nice value gives a tenth of the normal CPU weight. It only has an effect while the machine is busy. */
 const START_NICE = 10;
 const START_MS = 4_000;
-/** Without privileges, the kernel accepts one change per 100 ms across all processes. */
+/**
+ * The delay before retrying a priority change. Without privileges, the kernel accepts only one change per 100 ms across
+ * all processes.
+ */
 const RETRY_MS = 250;
 
 export interface Autogroup {
@@ -35,8 +38,8 @@ export const autogroup: Autogroup = {
 };
 
 /**
- * Lowers a node's priority while it starts. It spends seconds compiling, loading and catching up, and would otherwise
- * take CPU time from other nodes on the same machine that are serving its shards in the meantime.
+ * Lowers a node's priority while it starts. A starting node spends seconds compiling, loading and catching up. At
+ * normal priority, it would take CPU time from the machine's other nodes, which serve its shards in the meantime.
  *
  * This uses Linux autogroups (see sched(7)), the only priority that an unprivileged process can lower and then raise
  * again. It applies to a whole session, so it is changed only if this process is the session leader, as it is under
@@ -65,15 +68,15 @@ export function lowerPriorityWhileStarting(group: Autogroup = autogroup): void {
 /** This nice value gives a tenth of the normal CPU weight. */
 const HELPER_NICE = 10;
 /**
- * Node starts the helpers before any other thread: one for delayed tasks, plus the default number of workers
- * (`--v8-pool-size`).
+ * The number of V8 helper threads: one for delayed tasks, plus the default number of workers (`--v8-pool-size`).
+ * Node.js starts them before any other thread.
  */
 const HELPERS = 1 + 4;
 
 /**
  * Gives V8's garbage collection and compilation threads a lower priority than the event loop, which sends all replies.
- * When processes share few cores and one produces a lot of garbage (while receiving a checkpoint, for example), its
- * helpers would otherwise use up the CPU share that its event loop is waiting for.
+ * This matters when processes share few cores. A process may produce a lot of garbage, for example while it receives a
+ * checkpoint. At normal priority, its helper threads would then use up the CPU share that its event loop needs.
  *
  * This is done only where Linux gives each session its own CPU share (autogroups; see sched(7)), so that the helpers
  * yield only to this process's threads. If they yielded to all processes, they could be starved, and the event loop
@@ -93,7 +96,10 @@ export function lowerHelperPriority(): void {
   }
 }
 
-/** The kernel assigns increasing thread ids, and wraps around after the highest. */
+/**
+ * Sorts thread ids by start time, beginning with `first`. The kernel assigns increasing ids, and wraps around after the
+ * highest.
+ */
 export function inOrderOfStart(threads: readonly number[], first: number): number[] {
   const order = (thread: number): number => (thread >= first ? thread : thread + 2 ** 32);
   return threads.toSorted((a, b) => order(a) - order(b));

@@ -19,14 +19,15 @@ type ChildOptions = Pick<SpawnOptions, 'detached' | 'windowsHide'>;
 export const DETACHED: ChildOptions = { detached: true, windowsHide: true };
 
 /**
- * Like `DETACHED`, for a child that writes to its parent's standard output. On Windows, a detached process can't write
- * to the parent's console, so there the child does get Ctrl-C, and is terminated with its parent.
+ * Like `DETACHED`, but for a child that writes to its parent's standard output. On Windows, a detached process can't
+ * write to the parent's console, so the child isn't detached there. It then gets Ctrl-C, and is terminated with its
+ * parent.
  */
 export const SHARING_OUTPUT: ChildOptions = { ...DETACHED, detached: !IS_WINDOWS };
 
 /**
- * Asks a server to shut down gracefully. Any signal would terminate it on Windows, so there this closes the IPC channel
- * or the standard input with which the server watches its parent.
+ * Asks a server to shut down gracefully. On Windows, any signal would terminate the server immediately. This closes its
+ * IPC channel or standard input instead, which the server treats as a request to stop.
  */
 export function requestStop(server: ChildProcess): void {
   if (!IS_WINDOWS) server.kill('SIGTERM');
@@ -50,7 +51,10 @@ export interface ListedProcess {
   readonly workingFolder: string;
 }
 
-/** This user's processes that have `word` on their command line. Only Linux reveals them, so elsewhere there are none. */
+/**
+ * Lists this user's processes that have `word` on their command line. The list is always empty on systems other than
+ * Linux.
+ */
 export function listProcesses(word: string): ListedProcess[] {
   const pids = IS_LINUX ? readdirSync('/proc').filter((name) => /^\d+$/.test(name)) : [];
   return pids.map(Number).flatMap((pid) => {

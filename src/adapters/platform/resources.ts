@@ -16,7 +16,10 @@ export function machineMemoryBytes(read: ReadText = readText): number {
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
 }
 
-/** May be fractional. Node.js 20 knows which cores the process can run on, but not its CPU quota. */
+/**
+ * Returns the number of cores that the process may use, which is fractional under some CPU quotas. The quota is read
+ * from the cgroup, because Node.js 20 doesn't take it into account.
+ */
 export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
   const quotas = groupsOf('cpu', read).map((group) => {
     const text =
@@ -45,7 +48,7 @@ function groupsOf(controller: string, read: ReadText): string[] {
     });
 }
 
-/** Anything other than a positive number means no limit. */
+/** Returns the lowest limit. A value that isn't a positive number means no limit. */
 function lowest(limits: readonly number[]): number {
   return Math.min(...limits.filter((limit) => limit > 0));
 }
@@ -81,7 +84,10 @@ export function readProcessStats(): ProcessStats {
 // can't create a file, and a node that can't write its log has to exit. Some descriptors are therefore reserved for
 // files and peer connections, and clients share the rest (admission.ts).
 
-/** Enough for a node without clients: the program, log, checkpoints, listeners, and links to a few dozen nodes. */
+/**
+ * The minimum number of reserved descriptors. It is enough for a node without clients: the program, log, checkpoints,
+ * listeners, and links to a few dozen nodes.
+ */
 const RESERVED_MIN = 256;
 /** This fraction of the limit is reserved in addition to `RESERVED_MIN`, for clusters with many nodes. */
 const RESERVED_RATIO = 1 / 16;

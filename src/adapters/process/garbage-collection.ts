@@ -6,9 +6,9 @@ import v8 from 'node:v8';
 // (docs/decisions/0011-budgets.md).
 
 /**
- * Keeps V8's young generation at its initial size. Otherwise it grows to 32 MiB, and is collected only when it is full
- * of objects, no matter how large their buffers are. That was measured at 100 MiB of dead buffers at a time. The cost
- * is more frequent but shorter collections.
+ * Keeps V8's young generation at its initial size. Otherwise it grows to 32 MiB. V8 collects it only when it is full of
+ * objects, and doesn't count the buffers that those objects hold. In measurements, that left 100 MiB of dead buffers at
+ * a time. With a small young generation, collections are more frequent but shorter.
  */
 export function keepYoungGenerationSmall(): void {
   v8.setFlagsFromString('--semi-space-growth-factor=1');
@@ -33,7 +33,7 @@ export function scavengeOnMainThread(): void {
 }
 
 const BUFFER_CHECK_MS = 50;
-/** A buffer of this size always makes V8 start marking. */
+/** Allocating a buffer of this size always makes V8 start marking, which is the first phase of a full collection. */
 const PRESSURE_BYTES = 64 * 1024 * 1024;
 /** A marking cycle costs a few milliseconds, so there is at most one per interval. */
 const PAUSE_MS = 500;
@@ -48,7 +48,7 @@ export class BufferGrowth {
 
   /** `bytes` is the current size of all buffers. */
   isDue(bytes: number, nowMs: number): boolean {
-    // The buffer that triggered the last marking counts until it is collected.
+    // Wait until the buffer from `triggerMarking` has been collected, because until then it is included in `bytes`.
     const isCollected = this.triggeredAtBytes === 0 || bytes < this.triggeredAtBytes + PRESSURE_BYTES / 2;
     if (!isCollected) return false;
     if (this.triggeredAtBytes !== 0) {
@@ -65,12 +65,12 @@ export class BufferGrowth {
 
 /**
  * Limits the memory held by dead buffers. V8 frees old buffers only after buffers have grown by 64 MiB since its last
- * marking. On a node with little memory, that is a fifth of its limit, and memory that is freed late fragments the C
- * library's heap.
+ * marking. On a node with little memory, 64 MiB is a fifth of the memory limit. Memory that is freed late also
+ * fragments the C library's heap.
  *
  * V8 has no setting for this, but it counts a buffer's size when the buffer is created. So whenever buffers have grown
- * by a lower threshold, this creates a 64 MiB buffer and drops it. The buffer is never written, so it uses no memory.
- * Unlike an explicit garbage collection, the marking that it triggers is incremental.
+ * by `growthBytesMax`, this function creates a 64 MiB buffer and drops it. The buffer is never written, so it uses no
+ * memory. Unlike an explicit garbage collection, the marking that it triggers is incremental.
  *
  * This applies for the rest of the process's life. `growthBytesMax` is how much buffers may grow between markings.
  */
@@ -91,7 +91,10 @@ const IDLE_CHECK_MS = 500;
 /** The node is idle when its event loop utilization is below this fraction for this many checks in a row. */
 const IDLE_SHARE_MAX = 0.1;
 const IDLE_CHECKS = 4;
-/** Less growth than this isn't worth a collection, after which the young generation has to grow again. */
+/**
+ * A collection needs at least this much memory growth to be worthwhile, because the young generation has to grow again
+ * afterward.
+ */
 const GROWTH_BYTES_MIN = 16 * 1024 * 1024;
 
 /** Decides when a collection is due: once per idle period, if memory has grown since the last one. */
@@ -117,7 +120,7 @@ export class IdleTime {
  * idle node would keep its garbage and a 32 MiB young generation for minutes.
  *
  * This applies for the rest of the process's life. `shrinksHeap` must be false if the young generation isn't allowed to
- * grow again (`limitDeadBuffers`).
+ * grow (see `keepYoungGenerationSmall`).
  */
 export function collectWhenIdle(shrinksHeap: boolean): void {
   // This lets the next burst regrow the young generation in two steps instead of five.

@@ -122,9 +122,11 @@ export function endOnUncaught(fatal: Fatal): void {
 }
 
 /**
- * Calls `onRequest` the first time the process is asked to stop. A second signal exits immediately. With `watchParent`,
- * it also counts as a stop request when standard input or the supervisor's channel closes. If `reload` is given, SIGHUP
- * calls it instead of stopping.
+ * Calls `onRequest` the first time the process is asked to stop. A second signal exits immediately, except in a
+ * supervised process. If `reload` is given, SIGHUP calls it instead of stopping.
+ *
+ * If `watchParent` is true, the end of standard input is also a stop request. If it is `channel`, the process is
+ * supervised, and losing the channel to the supervisor is a stop request.
  */
 export function onStopRequest(
   watchParent: boolean | 'channel',
@@ -144,7 +146,8 @@ export function onStopRequest(
         reload();
         return;
       }
-      // A service manager may signal all of a server's processes, after which the supervisor signals them again.
+      // A supervised process ignores a second signal. A service manager may signal all of a server's processes, after
+      // which the supervisor signals them again.
       if (isStopping && watchParent !== 'channel') process.exit(128 + constants.signals[signal]);
       request(signal);
     });

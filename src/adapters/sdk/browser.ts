@@ -7,10 +7,10 @@ export interface DecodedSdkValue {
   /** `nothing` is a cached miss, and `lease` is the placeholder of a running loader. */
   readonly kind: 'value' | 'nothing' | 'lease';
   readonly hasEnvelope: boolean;
-  /** Empty without an envelope. */
+  /** The name of the value's codec. Empty if the value has no envelope (codec/cache/stored-value.ts). */
   readonly codec: string;
   readonly isCompressed: boolean;
-  /** The value is stale during this last part of the key's TTL. */
+  /** The value counts as stale during the last `staleMs` of the key's TTL. */
   readonly staleMs: number;
   readonly tags: readonly string[];
   /** For a custom codec, this is the encoded bytes. Undefined unless `kind` is `value`. */

@@ -29,7 +29,8 @@ export function structuredFormat(base64: Base64): ValueFormat {
   };
   const revivers = {
     Bytes([text]: [unknown]) {
-      // Stored values are untrusted, and an object such as `{ length: 1e9 }` would be decoded as that many bytes.
+      // Stored values are untrusted. Without this check, an object such as `{ length: 1e9 }` would allocate that many
+      // bytes.
       if (typeof text !== 'string') throw new TypeError('bytes must be encoded as a string');
       return base64.decode(text);
     },

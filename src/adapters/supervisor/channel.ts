@@ -18,14 +18,17 @@ export interface ProcessOrder {
 
 export type ProcessState = 'starting' | 'listening' | 'ready';
 
-/** A connection message comes with its socket, and names the listener in the process that should serve it. */
+/**
+ * The messages from the supervisor. A `connectionFor` message comes with a socket, and has the address of the listener
+ * that should serve it.
+ */
 export type ToProcess =
   | { readonly order: ProcessOrder }
   | { readonly connectionFor: string }
   | { readonly isServerReady: true };
 
 export class SupervisorChannel {
-  /** True until each of the server's processes has been ready. */
+  /** True until every one of the server's processes has become ready at least once. */
   isServerStarting = true;
   private told: ProcessState | null = null;
 
@@ -36,8 +39,8 @@ export class SupervisorChannel {
   }
 
   /**
-   * Requests this process's order, and serves passed connections from then on. Resolves to null if the supervisor has
-   * exited.
+   * Asks the supervisor for this process's number and settings, and starts serving the connections that it passes.
+   * Resolves to null if the supervisor has exited.
    */
   receiveOrder(): Promise<ProcessOrder | null> {
     return new Promise((resolve) => {

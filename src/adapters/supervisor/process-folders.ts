@@ -49,8 +49,9 @@ export class ProcessFolders {
   }
 
   /**
-   * Called before each process start. A new process gets a copy of the first process's cluster secret. Returns whether
-   * the process must leave the cluster, because it is surplus now or was surplus when it last ran.
+   * Prepares a process's directory before each start. A new process gets a copy of the first process's cluster secret.
+   * `isSurplus` means that the process's number is above the configured number of processes. Returns whether the
+   * process must leave the cluster, because it is surplus now or was surplus at an earlier start.
    */
   prepare(number: number, isSurplus: boolean): boolean {
     if (number === 1) return false;

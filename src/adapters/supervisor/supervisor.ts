@@ -209,7 +209,7 @@ export interface SupervisedProcess {
   readonly backlog: number;
   /** `listener` is an index into `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
-  /** Notifies the process that all of the server's processes have been ready. */
+  /** Notifies the process that every one of the server's processes has become ready at least once. */
   notifyServerReady(): void;
   signal(signal: NodeJS.Signals): void;
 }
@@ -225,7 +225,7 @@ export class ForkedProcess implements SupervisedProcess {
     environment: NodeJS.ProcessEnv,
     events: ProcessEvents,
   ) {
-    // The arguments are only for `ps`.
+    // The arguments only identify the process in `ps`. It gets its settings over the IPC channel.
     this.child = fork(process.argv[1] ?? '', ['server', '--data', order.settings.data], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       ...SHARING_OUTPUT,

@@ -1,8 +1,8 @@
 /** Converts, without copying, between Node's `Buffer` and the plain `Uint8Array` that the rest of the code uses. */
 
 /**
- * `Buffer.slice` shares memory while `Uint8Array.slice` copies, so a Buffer that got past the adapters would turn every
- * copy into a view.
+ * Returns a plain `Uint8Array` view. A `Buffer` must not get past the adapters, because `Buffer.slice` shares memory,
+ * and the rest of the code expects `slice` to copy.
  */
 export function plainBytes(buffer: Uint8Array): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);

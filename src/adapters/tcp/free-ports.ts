@@ -1,4 +1,7 @@
-/** Replaces port 0 in a server's addresses, because a node advertises its addresses before it listens on all of them. */
+/**
+ * Replaces port 0 in a server's addresses with free ports. The ports must be known up front, because a node advertises
+ * its addresses before it listens on all of them.
+ */
 import { createServer, type Server } from 'node:net';
 import type { NodeSettings } from '../../settings/index.js';
 import { boundAddress, parseAddress } from './address.js';

@@ -30,7 +30,7 @@ export type Protect = (
   serve: (socket: Socket, isForHealthChecks?: boolean) => void,
 ) => (socket: Socket) => void;
 
-/** Calls `done` once. An error includes the address. */
+/** Starts listening, and calls `done` once. If listening fails, the error message includes the address. */
 export function listenOn(
   server: Server,
   where: { host: string; port: number; backlog: number },
@@ -103,7 +103,7 @@ export function peekFirstBytes(
   timer.unref();
   socket.on('readable', look);
   socket.once('close', stop);
-  // Bytes that an earlier call put back don't trigger an event.
+  // Check now, because bytes that an earlier call put back with `unshift` don't trigger a `readable` event.
   if (socket.readableLength > 0) look();
 }
 

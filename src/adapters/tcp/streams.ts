@@ -1,6 +1,6 @@
 /**
- * Byte streams for RESP clients over `node:net`, a function to open one, and the fast socket I/O that they share with
- * peer links.
+ * Byte streams over `node:net` for RESP connections, both incoming and outgoing. This file also has the fast socket I/O
+ * that these streams and the peer links use.
  */
 import { Slab } from '../../base/index.js';
 import fs from 'node:fs';
@@ -134,7 +134,7 @@ class TcpStream implements ByteStream {
   }
 }
 
-/** Each connection may retain one copy of the data that it received. */
+/** Holds copies of received data. Each connection may keep one such copy alive, and with it one slab. */
 const slab = new Slab();
 
 // Reads and writes a TCP socket without going through Node's stream classes. For each read, Node allocates 64 KiB and
@@ -143,9 +143,9 @@ const slab = new Slab();
 //
 // Node supports a custom read buffer only for outgoing sockets (`onread` in `net.connect`), not for accepted ones, so
 // this code uses the socket's undocumented native handle. It falls back to streams with TLS, or if the handle isn't as
-// expected. Streams always handle end of input, errors, and bytes that have to wait.
+// expected. Streams always handle end of input, errors, and bytes that can't be delivered or written immediately.
 
-/** In the built program, each use of an import from `node:fs` would be a slow lookup. */
+/** Look the function up once, because in the bundled program every use of an import from `node:fs` is a slow lookup. */
 const { writeSync } = fs;
 
 /** All sockets read into this buffer, one at a time. */

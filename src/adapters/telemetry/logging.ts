@@ -156,12 +156,12 @@ interface ClientTrace {
 }
 
 /**
- * Reports individual requests, both in the log while the `request` component is at `debug`, and to an administrator who
- * is tracing a client. The tracer follows these requests just like sampled ones, and the trace id is the correlation
- * id.
+ * Reports individual requests in two places: in the log while the `request` component is at `debug`, and to an
+ * administrator who is tracing a client. The tracer records spans for these requests as it does for sampled requests. A
+ * request's trace id is its correlation id.
  *
- * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A trace
- * expires `LEASE_MS` after it was last fetched. Its commands and their keys never go into the log.
+ * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A client's
+ * trace expires `LEASE_MS` after it was last fetched. Tracing a client never writes its commands or keys to the log.
  */
 export class RequestLog implements RequestWatcher {
   private readonly traces = new Map<string, ClientTrace>();

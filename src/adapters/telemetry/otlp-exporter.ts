@@ -13,7 +13,7 @@ const TIMEOUT_MS = 10_000;
 const TRACES_PATH = '/v1/traces';
 const KINDS = { internal: 1, server: 2, client: 3 } as const;
 const STATUS_ERROR = 2;
-/** The wall clock has millisecond resolution, so a smaller difference is meaningless. */
+/** The smallest difference that counts as a change of the wall clock, which has a resolution of one millisecond. */
 const CLOCK_STEP_MS_MIN = 2;
 
 export interface OtlpOptions {
@@ -59,8 +59,8 @@ export function createOtlpExporter(
 }
 
 /**
- * The wall time at which the monotonic clock was 0. Node.js knows it exactly, unless the wall clock has been changed
- * since.
+ * Returns the wall time at which the monotonic clock was 0. `performance.timeOrigin` is the exact value, unless the
+ * wall clock has been changed since the process started. In that case, the value is computed from the two clocks.
  */
 function monoOriginMs(clock: Clock): number {
   const measuredMs = clock.wallMs() - clock.monoMs();

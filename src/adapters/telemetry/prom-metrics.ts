@@ -14,7 +14,7 @@ import {
 } from '../../base/index.js';
 
 const PREFIX = 'quorate_';
-/** Rendering takes 5 to 10 ms with 16 shards, so it yields to other work after each slice of this length. */
+/** Rendering yields to other work after each time slice of this length, because it takes 5 to 10 ms with 16 shards. */
 const SLICE_MS = 0.5;
 
 interface Sample {
@@ -77,7 +77,7 @@ export function registerProcessMetrics(metrics: MetricsRegistry, version: string
   return () => delay.stop();
 }
 
-/** The part of a metric that prom-client uses to format it. */
+/** Wraps a metric family in an object with only the members that prom-client needs to format it. */
 function asPromMetric(family: MetricFamily): Metric {
   const name = PREFIX + family.name;
   const metric = {
@@ -121,8 +121,8 @@ export interface LoopDelay {
 
 /**
  * Measures event loop delay over the last 30 to 60 seconds. Reading doesn't reset the measurement, because readers
- * would then hide delays from each other. Instead there are two overlapping measurements. Readers get the older one,
- * which is reset every 30 s.
+ * would then hide delays from each other. Instead there are two overlapping measurements, and readers get the older
+ * one. Every 30 seconds, the older measurement is reset and the two swap roles.
  */
 export function measureLoopDelay(): LoopDelay {
   let older = monitorEventLoopDelay({ resolution: RESOLUTION_MS });

@@ -1,10 +1,11 @@
 /**
- * Samples requests, assigns span ids, and collects finished spans for an exporter. It also follows the requests that a
- * watcher is interested in (logging.ts), which doesn't cause their spans to be exported.
+ * Samples requests, assigns span ids, and collects finished spans for an exporter. It also records spans for the
+ * request log (`RequestLog` in logging.ts). Those spans are exported only if their request is sampled too.
  *
- * Invariants: at most `requestsPerSecondMax` client requests are traced per second, whatever the clients request. A
- * request has at most `SPANS_OF_REQUEST_MAX` spans per node. At most `WAITING_SPANS_MAX` spans are queued, and one
- * export is in flight. Spans beyond these limits are dropped and counted. Requests never wait for the collector.
+ * Invariants: at most `requestsPerSecondMax` client requests are sampled per second, even if clients ask for more with
+ * `traceparent`. A request has at most `SPANS_OF_REQUEST_MAX` spans per node. At most `WAITING_SPANS_MAX` spans are
+ * queued, and one export is in flight. Spans beyond these limits are dropped and counted. Requests never wait for the
+ * collector.
  */
 import {
   copyBytes,
@@ -19,7 +20,7 @@ export const SPANS_OF_REQUEST_MAX = 256;
 export const WAITING_SPANS_MAX = 8192;
 /** Serializing this many spans blocks the event loop for a millisecond or two. */
 const EXPORTED_SPANS_MAX = 256;
-/** How long spans are batched, and the delay after a failed export. */
+/** How long spans are collected before they are exported, and how long to wait after a failed export. */
 const EXPORT_DELAY_MS = 1_000;
 const FLUSH_MS_MAX = 1_000;
 const WARN_EVERY_MS = 60_000;
@@ -53,9 +54,9 @@ export interface EndedRequest {
   /** Null if the request was forwarded. */
   readonly client: string | null;
   readonly key: Uint8Array | null;
-  /** Its finished child spans, such as `fsync=0.80ms commit=1.20ms`. */
+  /** The durations of the request's finished child spans, such as `fsync=0.80ms commit=1.20ms`. */
   readonly stages: string;
-  /** Whether `tracesNextOf` selected it. */
+  /** Whether `tracesNextOf` selected the request. */
   readonly isTraced: boolean;
 }
 
@@ -183,7 +184,10 @@ class SamplingTracer implements Tracer {
     return true;
   }
 
-  /** One draw from the geometric distribution is equivalent to a separate draw for each request. */
+  /**
+   * Picks how many requests to skip. One random number from the geometric distribution is equivalent to a separate
+   * random decision for each request.
+   */
   private drawSkipCount(): number {
     const { sampleRatio } = this.options;
     if (sampleRatio === 0) return Infinity;

@@ -16,10 +16,10 @@ export interface CertificateFiles {
 }
 
 export interface LoadedFiles {
-  /** Empty if there is none. */
+  /** The certificate in PEM format, or '' if there is none. */
   readonly cert: string;
   readonly key: string;
-  /** If empty, Node.js's built-in CAs are trusted. */
+  /** The CA certificates in PEM format. If empty, Node.js's built-in CAs are trusted. */
   readonly ca: string;
   /** This process's certificate, followed by its intermediate certificates. */
   readonly chain: readonly X509Certificate[];
@@ -66,7 +66,9 @@ export function readCertificateFiles(from: CertificateFiles, nowMs: number): Rea
   return { ok: true, files: { cert, key, ca, chain, authorities, path: found } };
 }
 
-/** A handshake trusts only chains that end at a valid root. */
+/**
+ * Checks that the CA file has a root that is currently valid, because a handshake trusts only chains that end at one.
+ */
 function checkRoots(
   authorities: readonly X509Certificate[],
   name: string,
@@ -104,9 +106,9 @@ export function isValidFor(certificate: X509Certificate, host: string): boolean 
 }
 
 /**
- * Client certificates come from the same CA, but only node certificates are issued for server use. `openssl x509 -req`
- * writes no purposes by default. Such a certificate counts as a node's only if it has a host as a subject alternative
- * name.
+ * Whether the certificate is for a node. Client certificates come from the same CA, but only node certificates have the
+ * `serverAuth` purpose. Some certificates list no purposes at all, which is the default of `openssl x509 -req`. Such a
+ * certificate counts as a node's only if it has a host as a subject alternative name.
  */
 export function isNodeCertificate(certificate: X509Certificate): boolean {
   if ((certificate.keyUsage as unknown) !== undefined) return hasPurpose(certificate, 'serverAuth');
@@ -127,7 +129,8 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
   const file = path.resolve(fileOrPem);
   try {
     const text = readFileSync(file, 'utf8');
-    // An empty string would mean that there is no file, and without a configured CA, Node.js trusts the public CAs.
+    // Reject an empty file. It would be treated as if no file were configured, and for the CA file that means trusting
+    // the public CAs.
     if (text === '') problems.push(`${what} ${file}: the file is empty`);
     return text;
   } catch (error) {
@@ -199,8 +202,8 @@ export function expiryMsOf(certificates: readonly X509Certificate[]): number {
 }
 
 /**
- * `chain` is the certificate and its intermediates. A renewed or cross-signed CA allows several paths. The best path is
- * trusted, is already valid, and expires last.
+ * Finds the best path to a root. `chain` is the certificate and its intermediates. A renewed or cross-signed CA allows
+ * several paths. Trusted paths are preferred, then paths that are already valid, and then the path that expires last.
  */
 function findPath(
   chain: readonly X509Certificate[],

@@ -70,7 +70,8 @@ export class Certificates {
   }
 
   /**
-   * Resolves to whether new content is now in use. If there are no handshakes to test, it takes effect synchronously.
+   * Reads the files again, and resolves to whether new certificates are now in use. If there are no handshakes to test,
+   * the change takes effect synchronously.
    */
   async reload(): Promise<boolean> {
     const count = ++this.reloadCount;
@@ -105,7 +106,8 @@ export class Certificates {
     const { path, authorities } = this.loaded;
     const ownMs = expiryMsOf(path.certificates);
     if (path.isTrusted || authorities.length === 0) return ownMs;
-    // The CA file is only used to verify the other side, and works as long as one of its roots is valid.
+    // This process's own chain doesn't end in the CA file, so the file is only used to verify the other side. That
+    // works until the last of its roots expires.
     return Math.min(ownMs, Math.max(...authorities.filter(isRoot).map((root) => expiryMsOf([root]))));
   }
 
@@ -144,8 +146,8 @@ export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
     ...(cert === '' ? {} : { cert, key }),
     ...(ca === '' ? {} : { ca }),
     minVersion: 'TLSv1.2',
-    // In a renegotiation, a client could present any certificate, and Node.js would still report the connection as
-    // `authorized`.
+    // Disable renegotiation. It would let a client present any certificate, and Node.js would still report the
+    // connection as `authorized`.
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
   };
 }

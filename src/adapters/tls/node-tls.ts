@@ -27,7 +27,7 @@ export interface NodeTls {
   readonly respAt: (address: string) => Protect | null;
   readonly links: PeerTls | null;
   readonly callTls: (method: ControlMethod) => CallTls | null;
-  /** For all calls to the peer port. */
+  /** The TLS setup for calls to another node's peer port. */
   readonly atNodesPort: CallTls | null;
   /** Reloads all files immediately. Null if there are no files. */
   readonly reload: (() => void) | null;

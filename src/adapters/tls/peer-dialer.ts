@@ -2,8 +2,8 @@
  * Opens connections to other nodes. With TLS, both sides are verified. The other node's certificate must be signed by
  * the CA and be valid for the host that was dialed.
  *
- * While a cluster is migrating to TLS (`isOptional`), some nodes don't use it yet. After an attempt that closes before
- * the handshake finishes, attempts therefore alternate between plaintext and TLS.
+ * While a cluster is migrating to TLS (`isOptional`), some nodes don't use it yet. If a TLS connection closes before
+ * its handshake finishes, the next attempt therefore uses plaintext. The attempt after that uses TLS again.
  */
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';

@@ -2,8 +2,9 @@
  * The server side of TLS for one listener. It takes each accepted TCP connection, and passes it on once the handshake
  * has finished.
  *
- * A connection that doesn't start with a TLS handshake normally gets an error in the listener's protocol. It is served
- * in plaintext while the cluster is migrating to TLS (`isOptional`), and may make health checks with `hasHealthCheck`.
+ * A connection that doesn't start with a TLS handshake normally gets an error in the listener's protocol. There are two
+ * exceptions. While the cluster is migrating to TLS (`isOptional`), it is served in plaintext. With `hasHealthCheck`, a
+ * plaintext connection from this machine may make health checks.
  *
  * Invariant: a connection that is neither encrypted nor served is closed within `HANDSHAKE_MS`, or `NODE_HANDSHAKE_MS`
  * on the peer port.
@@ -18,7 +19,7 @@ import { isNodeCertificate } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
 
 const HANDSHAKE_MS = 10_000;
-/** A node retries if it gets no response within this time. */
+/** The shorter handshake timeout on the peer port. The dialing node gives up and retries after this time. */
 const NODE_HANDSHAKE_MS = 2_000;
 /** The first byte of a TLS connection, which is the handshake record type. */
 const HANDSHAKE_RECORD = 0x16;
@@ -67,7 +68,8 @@ export class TlsAcceptor {
     const server = createServer({
       ...tlsFilesOf(certificates.loaded),
       requestCert: clientAuth !== 'none',
-      // Node.js would close the connection silently. `problemOf` checks instead, so that the reason is logged.
+      // With `true`, Node.js would close a rejected connection silently. `problemOf` checks the certificate instead, so
+      // that the reason is logged.
       rejectUnauthorized: false,
       handshakeTimeout: handshakeMs,
       ...(protocols === undefined ? {} : { ALPNProtocols: [...protocols] }),

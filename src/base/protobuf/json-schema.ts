@@ -33,7 +33,10 @@ export function listSchema(items: JsonSchema): JsonSchema {
   return { type: 'array', items, maxItems: LIST_ITEMS_MAX };
 }
 
-/** A request must have the `required` properties, and a response has all but the `optional` ones. */
+/**
+ * Builds an object's schema. A request must have the properties in `required`. A response has every property that isn't
+ * in `optional`.
+ */
 export function objectSchema(
   use: SchemaUse,
   properties: Readonly<Record<string, JsonSchema>>,

@@ -28,9 +28,9 @@ interface MessageFields<T> {
 }
 
 export interface MessageType<T extends object> extends MessageFields<T> {
-  /** Missing fields are zero. */
+  /** Encodes a message. Missing fields count as zero. */
   encode(this: void, value: Readonly<Partial<T>>): Uint8Array;
-  /** Bytes fields are views of `bytes`. Throws `MalformedMessage`. */
+  /** Decodes a message. Fields of type `bytes` are views of the input. Throws `MalformedMessage`. */
   decode(this: void, bytes: Uint8Array): T;
 }
 
@@ -96,7 +96,10 @@ export function writeMessages<T>(
   for (const value of values) writeMessage(w, field, type, value, true);
 }
 
-/** Rejects a number that has no name. Zero is rejected too, unless `unset` provides a name for it. */
+/**
+ * Reads an enum value and returns its name. A number without a name is rejected. Zero is returned as `unset`, or
+ * rejected if `unset` isn't given.
+ */
 export function readEnum<Word extends string>(
   r: WireReader,
   tag: number,
@@ -180,7 +183,10 @@ export function readUint32List(r: WireReader, tag: number, list: readonly number
   return list;
 }
 
-/** Appends to a list of a message that is being decoded, which isn't shared yet. */
+/**
+ * Appends an item to a list in a message that is being decoded. Modifying the list is safe, because the message isn't
+ * shared yet.
+ */
 export function append<T>(list: readonly T[] = [], item: T): readonly T[] {
   if (list.length >= LIST_ITEMS_MAX)
     throw new MalformedMessage(`more than ${LIST_ITEMS_MAX} items in a list`);

@@ -44,7 +44,7 @@ export class WireReader {
     return this.position >= this.end;
   }
 
-  /** Field number times 8 plus wire type. */
+  /** Reads a tag, which is the field number times 8 plus the wire type. */
   tag(): number {
     const tag = this.uint32();
     if (tag < 8) throw new MalformedMessage(`invalid field number 0 at byte ${this.position}`);

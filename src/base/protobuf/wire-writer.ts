@@ -221,7 +221,9 @@ export class WireWriter extends ByteWriter {
     return this.length;
   }
 
-  /** Fills in the length. A body of 128 bytes or more is moved up to make space for it. */
+  /**
+   * Fills in a nested message's length. A length of 128 or more needs extra bytes, so the body is moved to make space.
+   */
   closeNested(bodyAt: number): void {
     const body = this.length - bodyAt;
     const extra = varintBytes(body) - 1;

@@ -62,7 +62,7 @@ export class Crc64 {
     }
   }
 
-  /** 16 hexadecimal digits. */
+  /** Returns the checksum as 16 hexadecimal digits. */
   toString(): string {
     return [this.high, this.low].map((half) => (half >>> 0).toString(16).padStart(8, '0')).join('');
   }

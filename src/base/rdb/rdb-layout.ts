@@ -1,7 +1,8 @@
 /**
- * Building blocks for describing RDB layouts. A value may be larger than memory, and RESTORE must be able to pause. A
- * layout is therefore a generator of small steps, which its driver (rdb-reader.ts or RESTORE) runs one at a time. The
- * layout also yields the elements that it decodes (base/elements.ts), which may be views of the driver's strings.
+ * Building blocks for layouts, which describe how an RDB value is parsed. A value may be larger than memory, and
+ * RESTORE must be able to pause. A layout is therefore a generator of small steps, which a driver (rdb-reader.ts or
+ * RESTORE) runs one at a time. The layout also yields the elements that it decodes (base/elements.ts). They may be
+ * views of the strings that the driver has read.
  */
 import { EMPTY_BYTES, type ByteReader } from '../bytes.js';
 import type { Element } from '../elements.js';
@@ -45,7 +46,7 @@ export function isElement(yielded: Step | Element): yielded is Element {
   return Array.isArray(yielded);
 }
 
-/** A step whose result is not a number. */
+/** Runs `read` as one step and returns its result. Use this for results that aren't numbers. */
 export function* take<T>(read: (reader: ByteReader) => T): Layout<T> {
   let result: T | undefined;
   yield {

@@ -112,7 +112,7 @@ export function* zipmapItems(bytes: Uint8Array): PackedItems {
   if (reader.remaining > 0) corrupt('a zipmap');
 }
 
-/** Integers are taken modulo 2^64. */
+/** Encodes the items as a listpack. Integers are stored modulo 2^64. */
 export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
   const w = new ByteWriter();
   w.u32(0);
@@ -121,8 +121,9 @@ export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
     const start = w.length;
     putListpackItem(w, item);
     const length = w.length - start;
-    // Redis 7.0 uses an extra group when two or more groups would have all bits set. Later versions don't, and no
-    // encoding works for both.
+    // The item's length follows in groups of 7 bits. If it exactly fills two or more groups with ones (16,383, for
+    // example), Redis 7.0 uses an extra group, and later versions don't. No encoding works for both, so this follows
+    // Redis 7.0.
     let groups = 1;
     while (length >= 128 ** groups - (groups === 1 ? 0 : 1)) groups++;
     for (let i = groups - 1; i >= 0; i--) w.u8(((length >>> (7 * i)) & 127) | (i === groups - 1 ? 0 : 128));

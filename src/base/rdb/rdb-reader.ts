@@ -86,8 +86,8 @@ export interface RdbEntry extends RdbKey {
   /** Only for a collection. */
   readonly piece?: PiecePosition;
   /**
-   * Why the value is skipped. This may be discovered only after some pieces were returned, which must then be
-   * discarded.
+   * Why the value is skipped. The problem may be discovered after some of a collection's pieces were returned. The
+   * caller must then discard those pieces.
    */
   readonly problem?: string;
 }
@@ -152,7 +152,10 @@ export class RdbReader {
     yield this.takeEntries();
   }
 
-  /** Returns true if the batch is full, and false if it needs more bytes or is done. */
+  /**
+   * Runs steps until the batch of entries is full, and then returns true. Returns false if the input runs out or the
+   * file ends first.
+   */
   private readBatch(): boolean {
     try {
       while (!this.isDone && this.runStep()) if (this.entryBytes >= BATCH_BYTES) return true;
@@ -180,7 +183,7 @@ export class RdbReader {
     throw new MalformedRdb(`the data is truncated after ${this.offset + this.pending.length} bytes`);
   }
 
-  /** Returns false if it needs more bytes. */
+  /** Runs the current step. Returns false if the step needs more input. */
   private runStep(): boolean {
     const { reader, step } = this;
     const skippedBytes = Math.min(this.skipBytes, reader.remaining);
@@ -206,7 +209,7 @@ export class RdbReader {
     return true;
   }
 
-  /** Returns false if the string is to be skipped. */
+  /** Reads the next string into `value.string`. Returns false if the string must be skipped instead. */
   private readValueString(): boolean {
     const { value } = this;
     if (value.problem === null) this.readWholeString(this.reader);
@@ -218,7 +221,8 @@ export class RdbReader {
   private addElement(element: Element): void {
     if (this.collection === null || this.value.problem !== null) return;
     const { entry, pieces } = this.collection;
-    // Stream entries can repeat long field names that their block stores only once.
+    // An element can be too large even though every string in the file fit, because a stream's block stores shared
+    // field names only once.
     if (bytesOfElement(element) > this.stringBytesMax) return void (this.value.problem = TOO_LARGE);
     if (!pieces.fits(element)) this.addEntry({ ...entry, ...pieces.take(false) });
     pieces.add(element);
@@ -342,7 +346,10 @@ export class RdbReader {
   }
 }
 
-/** The time is a signed number. A time before the epoch means that the key has expired. */
+/**
+ * Converts an expiration time that was read as unsigned, although RDB stores it as signed. A time at or before the
+ * epoch becomes 1, which means that the key has expired.
+ */
 function expiryOf(unsigned: number): number {
   return unsigned > 2 ** 63 ? 1 : Math.max(1, unsigned);
 }

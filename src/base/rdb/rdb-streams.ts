@@ -136,7 +136,8 @@ function* groupLayout(value: ValueState, version: number): Layout {
   const lastId = yield* take(readId);
   const entriesRead = version >= 2 ? BigInt.asIntN(64, yield* take(readExactLength)) : -1;
   yield [GROUP, group, printId(lastId), stringOf(entriesRead)];
-  // The group lists the deliveries, but their owners are recorded only in its consumers.
+  // RDB lists a group's deliveries (its pending entries) first. Each consumer then lists the ids that it owns, so the
+  // deliveries are buffered until then.
   const deliveries = new ByteWriter();
   for (let left = yield LENGTH; left > 0; left--) {
     deliveries.bytes(yield* take((reader) => reader.bytes(RAW_ID_BYTES)));
@@ -173,7 +174,7 @@ function* groupLayout(value: ValueState, version: number): Layout {
   if (unowned !== 0) corrupt('the list of pending entries');
 }
 
-/** Redis writes the deliveries in the order of their ids. */
+/** Finds a delivery by binary search, which works because Redis writes the deliveries in the order of their ids. */
 function findDelivery({ buffer, length }: ByteWriter, id: Uint8Array): ByteReader {
   for (let low = 0, high = length / DELIVERY_BYTES; low < high;) {
     const middle = (low + high) >>> 1;

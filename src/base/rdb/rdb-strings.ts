@@ -70,7 +70,7 @@ export function readSigned(reader: ByteReader, byteCount: number): number | bigi
   return Number.isSafeInteger(number) ? number : (BigInt(high) << 32n) + BigInt(low);
 }
 
-/** Rounds values above 2^53. Only IDs get that large. */
+/** Reads a length. Values above 2^53 are rounded, but only IDs get that large. */
 export function readLength(reader: ByteReader): number {
   const first = reader.u8();
   if (first < SIX_BITS) return first;
@@ -101,7 +101,7 @@ export function readString(reader: ByteReader, bytesMax: number): Uint8Array | n
     reader.position = start;
     return null;
   }
-  // LZF at most doubles the size of its input.
+  // Even in the worst case, LZF's output is at most twice as long as the uncompressed string.
   if (storedLength > 2 * length) throw new MalformedRdb('a compressed string has an impossible length');
   const at = reader.position;
   reader.skip(storedLength);

@@ -42,7 +42,7 @@ const VALKEY_VERSION_MIN = 80;
 const FIELD_EXPIRIES = 'a hash with field expiries';
 
 const BYTES_8 = skipped(8);
-/** In a text score, the three highest length values represent these special scores. */
+/** A text score starts with its length. The three highest lengths stand for these special scores instead. */
 const SPECIAL_SCORES: Readonly<Record<number, number>> = { 253: NaN, 254: Infinity, 255: -Infinity };
 const NodeKind = { plain: 1, packed: 2 } as const;
 /** What follows each of the tags 1 to 5 in a module's data. The tag 0 ends it. */
@@ -195,7 +195,10 @@ const TYPES: Readonly<Record<Dialect, Readonly<Record<number, ValueType>>>> = {
   valkey: { ...COMMON_TYPES, 22: ['hash', counted(pairAndExpiry)] },
 };
 
-/** Returns undefined for strings and unknown types. The layout of a module value starts after the module's ID. */
+/**
+ * Returns the name and layout of an RDB type number, or undefined for strings and unknown types. The layout of a module
+ * value starts after the module's ID.
+ */
 export function valueTypeOf(type: number, dialect: Dialect): ValueType | undefined {
   return TYPES[dialect][type];
 }

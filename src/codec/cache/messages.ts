@@ -67,7 +67,10 @@ export function isShardKind(kind: number): boolean {
   return kind >= OperationKind.transaction && kind <= OperationKind.call;
 }
 
-/** The format is `1`, the cluster id, and four base-36 numbers per shard: shard, index, term and version. */
+/**
+ * The text form of a watch's position: `1`, the cluster id, and four base-36 numbers per shard (shard, index, term and
+ * version). An optional `-` and epoch come last.
+ */
 const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)(?:-([0-9a-z]{1,10}))?$/;
 
 /** Encodes a watch's position in all shards as the text that the SDK and the HTTP API return and accept. */

@@ -41,7 +41,10 @@ import { isShardKind, NO_HEADER } from './messages.js';
 /** The size of the tag for field numbers of 16 and above. */
 const LONG_TAG_BYTES = 2;
 
-/** Copies keys and values immediately. Lengths are computed up front, so bytes never have to be moved. */
+/**
+ * Writes a batch of operations. Keys and values are copied immediately. Lengths are computed up front, so bytes never
+ * have to be moved.
+ */
 export class PipelineRequestWriter {
   private readonly w = new WireWriter();
   private operations = 0;
@@ -79,7 +82,10 @@ export class PipelineRequestWriter {
     this.lowestUnanswered = lowestUnanswered;
   }
 
-  /** Sets the next operation's shard, or 0 for none. With `isResolve`, it only queries an earlier attempt's outcome. */
+  /**
+   * Sets the next operation's shard, or 0 for none. With `isResolve`, the operation isn't executed. It only asks for
+   * the outcome of an earlier attempt.
+   */
   inShard(shard: number, isResolve: boolean): void {
     this.shard = shard;
     this.isResolve = isResolve;
@@ -332,7 +338,10 @@ export class PipelineRequestReader implements ExpirySlots {
     r.leave(outerEnd);
   }
 
-  /** If the oneof is set more than once, the last kind wins. A repeated single-key kind is merged. */
+  /**
+   * Reads the operation's oneof. If it is set more than once, the last kind wins. If the same single-key kind occurs
+   * twice, its fields are merged.
+   */
   private readKind(r: WireReader, kind: OperationKind): void {
     if (kind !== this.kind) this.clearKind(kind);
     if (isShardKind(kind)) return this.readValue(r);

@@ -36,7 +36,7 @@ import {
 const NO_SESSION = SESSION_MESSAGE.create();
 const NO_ERROR = ERROR_MESSAGE.create();
 
-/** Copies values immediately. */
+/** Writes a batch of results. Values are copied immediately. */
 export class PipelineResponseWriter {
   private readonly w = new WireWriter();
   private readonly failure: Draft<ErrorMessage> = ERROR_MESSAGE.create();

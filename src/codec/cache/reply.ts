@@ -29,7 +29,8 @@ export function decodeReply(bytes: Uint8Array): DecodedReply {
 }
 
 /**
- * For use on a node, which must not decode millions of items in one turn. Iteration can throw `MalformedMessage` too.
+ * Like `decodeReply`, but decodes items only as they are iterated. A node uses this, because decoding millions of items
+ * at once would block its event loop. Iteration can throw `MalformedMessage` too.
  */
 export function decodeReplyLazily(bytes: Uint8Array): LazyReply {
   return readReply(new WireReader().reset(bytes), 0);

@@ -2,7 +2,7 @@
 import { concatBytes } from '../../base/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
 
-/** No UTF-8 text starts with these bytes. */
+/** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
 const NUMBER_LENGTH_MAX = 25;
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -21,7 +21,10 @@ export function decodeEntry(bytes: Uint8Array): StoredEntry {
   return { ...STORED_ENTRY.create(), kind: EntryKind.value, payload: bytes };
 }
 
-/** Decodes a value without an envelope: a number if it looks exactly like one, else a string, else a copy of the bytes. */
+/**
+ * Decodes a value without an envelope. The result is a number if the text is exactly how that number prints, and
+ * otherwise a string. If the bytes aren't valid UTF-8, the result is a copy of them.
+ */
 export function decodeBareValue(bytes: Uint8Array): string | number | bigint | Uint8Array {
   let text: string;
   try {

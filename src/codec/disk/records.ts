@@ -61,7 +61,10 @@ export interface CheckpointFields {
   readonly file: string;
 }
 
-/** Describes a run of consecutive entries with the same term, and where it is stored. The key has the first index. */
+/**
+ * Describes a run, which is a sequence of consecutive entries with the same term, and where the run is stored. The
+ * record's key has the run's first index.
+ */
 export interface RunFields {
   readonly count: number;
   readonly term: Term;
@@ -71,7 +74,7 @@ export interface RunFields {
   readonly number: number;
 }
 
-/** Written with every drain. */
+/** The record that is written with every drain, which moves batches from the journal into LevelDB. */
 export interface DrainMark {
   /** The last batch whose changes are included in the state. */
   readonly batch: BatchNumber;
@@ -207,9 +210,9 @@ export class RecordWriter {
 }
 
 /**
- * Returns a record's contribution to `DrainMark.checksum`. It uses the CRC stored in the value, so corrupt fields don't
- * change the checksum and affect only their own record. A corrupt key does change it, because that means a record is
- * missing under its real key.
+ * Returns a record's contribution to `DrainMark.checksum`. It uses the CRC that is stored in the value rather than the
+ * fields themselves. Corrupt fields therefore don't change the checksum, and affect only their own record. A corrupt
+ * key does change the checksum, because the record is then missing under its real key.
  */
 export function recordDigest(key: Uint8Array, value: Uint8Array, crc32: Crc32): number {
   return (crc32(key) + (value.length < VALUE_HEADER_BYTES ? 0 : readU32(value, 1))) >>> 0;

@@ -1,5 +1,5 @@
 /**
- * The format of one slot in the watermark file:
+ * The watermark file records the last log batch that was synced to disk. This is the format of one of its slots:
  *
  *   u32 magic "QWMK" | u8 version | u64 batch | u32 crc of the preceding bytes
  *

@@ -17,8 +17,9 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 // layout is in docs/internals/formats-wire.md.
 
 /**
- * Read as the start of a frame, these bytes would be a length of 1.4 GB, which no build accepts. The digit is the
- * format number (docs/internals/formats.md), so builds with different formats can't connect to each other.
+ * The first bytes of an offer. A build that reads them as the start of a frame gets a length of 1.4 GB, and rejects it.
+ * The digit is the format number (docs/internals/formats.md), so builds with different formats can't connect to each
+ * other.
  */
 export const OFFER_MAGIC = encodeUtf8('QNA8');
 export const NAME_DIGEST_BYTES = 16;
@@ -153,7 +154,7 @@ export interface JoinToken {
   readonly key: Uint8Array;
 }
 
-/** `issuer` is null if the token is for a cluster that hasn't been created yet. */
+/** `issuer` is the id of the cluster secret, or null if the token is for a cluster that hasn't been created yet. */
 export function encodeTokenId(issuer: Uint8Array | null, expiresMs: number, nonce: Uint8Array): Uint8Array {
   const w = new ByteWriter(TOKEN_ID_BYTES);
   w.bytes(issuer ?? new Uint8Array(SECRET_ID_BYTES));

@@ -10,10 +10,11 @@
  *   map          u64 version | u32 length | encoded map
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
- * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next and
- * identifies a read's witness (docs/decisions/0101-fewer-rounds.md).
+ * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next. It
+ * identifies the read's witness, which is the forwarding node's replica. The leader can count the witness toward the
+ * quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
  *
- * The lane identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
+ * `lane` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
  * The other frame kinds are described below, next to their encoders.
  *
@@ -108,7 +109,7 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
 class BatchWriter {
   protected readonly w = new ByteWriter(4096);
   private items = 0;
-  /** 0 before the first `begin`. */
+  /** The position of the item count in the frame, or 0 before the first `begin`. */
   private countAt = 0;
 
   /** The number of items since `begin`. */
@@ -504,9 +505,15 @@ export interface MemoryRow {
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
-  /** The part of `charge` that comes from placed job queues, which can't be evicted. */
+  /**
+   * The part of `charge` (the memory that the shard's keys count for) that comes from placed job queues, which can't be
+   * evicted.
+   */
   readonly queueBytes: number;
-  /** Estimates of how much of `charge` comes from stray keys, and how much can be evicted or moved to disk. */
+  /**
+   * Estimates of how much of `charge` comes from keys that the shard stores but doesn't own, and of how much can be
+   * evicted or moved to disk.
+   */
   readonly strayBytes: number;
   readonly evictableBytes: number;
   /** The shard is out of memory, or is about to be. */
@@ -515,7 +522,7 @@ export interface MemoryRow {
 
 export interface MemoryReport {
   readonly node: NodeId;
-  /** 0 means no limit. */
+  /** The node's memory limit for keys, or 0 for no limit. */
   readonly bytesMax: number;
   readonly itemsMax: number;
   /** One for each shard that the node leads. */

@@ -168,13 +168,13 @@ function refusalOf(number: number): HandshakeRefusal | null {
 // number with a different nonce, means that the data directory was copied or restored. Such a node may have forgotten
 // votes and acknowledgments, so it is rejected.
 //
-// A copy taken while the node was running gets the same boot number as a restart would. In a real restart, however, the
-// old process has exited and its connections are closed. A later start therefore has to wait while the earlier one is
-// still connected to this node, until the meta group decides which of the two continues.
+// If the directory is copied while the node is running, the copy starts with the next boot number, just like a restart.
+// After a real restart, however, the old process has exited and its connections are closed. So if the old process is
+// still connected to this node, the new process has to wait until the meta group decides which of the two continues.
 
 /**
- * The maximum number of nodes that have connected but aren't registered by the meta group yet, because they are still
- * joining. Any more have to wait.
+ * The maximum number of nodes that have connected but that the meta group hasn't registered yet, because they are still
+ * joining. Further unregistered nodes have to wait.
  */
 const UNREGISTERED_MAX = 256;
 
@@ -336,7 +336,10 @@ export class HandshakeGuard {
   }
 }
 
-/** Also true for the same boot number with a different nonce, which indicates a second copy of the node. */
+/**
+ * Whether `start` has a lower boot number than `other`. Also true for the same boot number with a different nonce,
+ * which indicates a second copy of the node.
+ */
 function isOlder(start: PeerStart, other: PeerStart): boolean {
   return start.bootNumber <= other.bootNumber && !isSameStart(start, other);
 }

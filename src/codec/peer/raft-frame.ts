@@ -1,9 +1,9 @@
 /**
- * The frame format of the `raft` channel. One frame contains all Raft messages from one node to another in one turn. A
- * frame without messages is a node-level heartbeat.
+ * The frame format of the `raft` channel. One frame contains all Raft messages that one node sends to another in one
+ * turn of its Raft loop (host/turn-loop.ts). A frame without messages is a node-level heartbeat.
  *
  *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | endings | messages…
- *   flag 1: endings are present, as u64 number | u16 count | u32 group…
+ *   flag 1: endings (see `LeadershipEndings`) are present, as u64 number | u16 count | u32 group…
  *   flag 2: the sender is low on disk space and doesn't accept leadership
  *
  * The message encoding is in the second half of this file. `RaftFrameWriter` is reused across turns, and `finish`
@@ -57,7 +57,8 @@ export interface RaftFrameHeader {
 }
 
 /**
- * The groups in which a node has lost leadership since it started. Receivers wake quiesced groups that still follow it.
+ * The groups in which a node has lost leadership since it started. A receiver wakes its quiesced replicas that still
+ * treat that node as their leader.
  */
 export interface LeadershipEndings {
   /** How many times the node has lost leadership. At least 1. */
@@ -117,7 +118,8 @@ export class RaftFrameWriter {
   }
 
   /**
-   * Adds the frame's last message without its last entry's data, and returns that data, which must be sent right after.
+   * Adds the frame's last message, but leaves out the data of the message's last entry. Returns that data, which the
+   * caller must send directly after the frame's bytes.
    */
   addWithoutBody(group: GroupId, message: Message): Uint8Array {
     const last = message.type === 'append' ? message.entries.at(-1) : undefined;
@@ -189,12 +191,13 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //   read_round_response   u64 round                                    flags: promised
 //   read_request     u64 context
 //   read_answer      u64 context | u64 index                           flags: ok
-//   heartbeat_response   no fields                                     flags: quiesce (the offer was accepted)
+//   heartbeat_response   no fields                                     flags: quiesce (the follower agreed)
 //   timeout_now, removed, suspect                                      no fields
 //   snapshot         u64 index | u64 term | configuration
 //
 // The encoding is canonical, so each message has exactly one byte representation. Decoding copies entry data once,
-// because frames are views into a socket's buffer. The exception is a frame large enough for the receiver to keep.
+// because frames are views into a socket's buffer. Data above `COPIED_FRAME_BYTES_MAX` isn't copied, because the
+// receiver may keep a frame of that size.
 
 /** Numbers are sent on the wire, and must never be reused. */
 const TYPE_NUMBERS: Record<MessageType, number> = {

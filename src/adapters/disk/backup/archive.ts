@@ -29,7 +29,10 @@ export class TarWriter {
     this.archive.on('data', (bytes: Uint8Array) => this.unsent.push(bytes));
   }
 
-  /** Adds a file that only its owner can read. If `chunks` throws, the next call pads the entry with zeros. */
+  /**
+   * Adds a file that only its owner can read. If `chunks` throws, the next call to `add` or `finish` pads the
+   * incomplete file with zeros.
+   */
   async add(name: string, bytes: number, wallMs: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.endEntry();
     this.entry = this.archive.entry({ name, size: bytes, mode: 0o600, mtime: new Date(wallMs) });

@@ -12,9 +12,9 @@ const syncFolder = promisify(platform.syncFolder);
 
 const READ_BYTES = 256 * 1024;
 /**
- * A file is synced as it grows. Otherwise, the kernel buffers it in memory regardless of the backup's rate limit, and
- * writes it in one burst. A node on the same disk then can't sync its log, and gives up leadership after
- * `raft.diskStallMs`.
+ * A file is synced each time it has grown by this much. Otherwise, the kernel would buffer the file in memory and write
+ * it in one burst, despite the backup's rate limit. During that burst, a node on the same disk couldn't sync its log,
+ * and would give up leadership after `raft.diskStallMs`.
  */
 const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -28,8 +28,8 @@ export class FolderStore {
   async list(): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
     for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
-      // An entry may be a plain file, or may be deleted concurrently. A backup directory that can't be read is an
-      // error.
+      // Skip plain files, and entries that were deleted in the meantime. A permission error is reported only for a
+      // backup's directory, whose name starts with a digit.
       const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES', 'EPERM'])];
       for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
         const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);
@@ -93,7 +93,7 @@ async function makeFolder(folder: string): Promise<void> {
   await syncFolder(path.dirname(folder));
 }
 
-/** Returns the result, or `fallback` if it fails with one of these codes. */
+/** Returns the value of `result`, or `fallback` if the promise rejects with one of these error codes. */
 async function unless<T, F>(codes: readonly string[], result: Promise<T>, fallback: F): Promise<T | F> {
   try {
     return await result;

@@ -23,8 +23,8 @@ import {
 import { QuorateError } from '../../../base/index.js';
 
 /**
- * Files are written and read in parts of this size, so that no connection has to wait for the cluster and every request
- * can be retried.
+ * Files are written and read in parts of this size. Each part is held in memory, so a request to the store never has to
+ * wait for the cluster, and can be retried.
  */
 const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;
@@ -34,7 +34,7 @@ const SILENCE_MS = 60_000;
 const OUTAGE_MS_MAX = 300_000;
 const PAUSE_MS_MIN = 50;
 const PAUSE_MS_MAX = 10_000;
-/** The library's option for a bucket's location. */
+/** The name of the AWS SDK's option for a bucket's region. */
 const LOCATION = 'region';
 /** System error codes and library error names that are worth a retry. */
 const TRANSIENT =
@@ -44,10 +44,11 @@ const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
 export class S3Store {
   readonly name: string;
   private readonly bucket: string;
-  /** Empty, or ends with a slash. */
+  /** The start of every object key. It is either empty or ends with a slash. */
   private readonly prefix: string;
   /**
-   * Whether the user has enabled the newer checksums. The default is Content-MD5, because not all stores support them.
+   * Whether the user has enabled S3's newer CRC-32 checksums. Not all stores support them, so the default is
+   * Content-MD5.
    */
   private readonly usesCrc =
     process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
@@ -95,8 +96,8 @@ export class S3Store {
   }
 
   /**
-   * If the response is interrupted, returns what has arrived, so that the next request resumes from there. Returns
-   * nothing past the end of the file.
+   * Reads a range of a file. If the response is interrupted, returns the bytes that have arrived, so that the next
+   * request resumes from there. The result is empty if the range starts past the end of the file.
    */
   private async readFrom(name: string, start: number, end: number): Promise<Uint8Array> {
     const chunks: Uint8Array[] = [];
@@ -209,7 +210,7 @@ export class S3Store {
 
 async function createClient(): Promise<S3Client> {
   const { env } = process;
-  // The warning only concerns future releases of the library.
+  // Disable the AWS SDK's warning about the Node.js version, which only concerns future releases of the SDK.
   env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
   // The configuration that the library finds on its own, in the environment and the profile.
   const { config } = new S3Client({});
@@ -221,7 +222,7 @@ async function createClient(): Promise<S3Client> {
     // S3-compatible stores rarely have a host name for each bucket.
     forcePathStyle: Boolean(await config.serviceConfiguredEndpoint?.()),
     requestChecksumCalculation: 'WHEN_REQUIRED',
-    // The manifest has a CRC for every file.
+    // Downloads need no S3 checksum, because the backup's manifest has a CRC for every file.
     responseChecksumValidation: 'WHEN_REQUIRED',
     requestHandler: {
       connectionTimeout: CONNECT_MS,

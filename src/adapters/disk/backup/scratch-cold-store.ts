@@ -10,7 +10,7 @@ import path from 'node:path';
 import { QuorateError, readU32, writeU32 } from '../../../base/index.js';
 import type { ColdSpace, ColdStore } from '../../../ports/index.js';
 
-/** One `Map` holds only 2^24 entries. */
+/** The records' offsets are spread over this many maps, because one `Map` holds at most 2^24 entries. */
 const MAP_COUNT = 64;
 const LENGTH_BYTES = 4;
 
