@@ -21,9 +21,9 @@ import { BAD_BIT_OFFSET, checkBitOffset } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 
-/** Bounds the time that one command takes. */
+/** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */
 const ACTIONS_MAX = 10_000;
-/** An action computes with 64-bit integers. */
+/** The cost of one action, which computes with 64-bit integers. */
 const ACTION_STEPS = 150;
 const FIRST_ACTION_AT = 2;
 const KINDS = ['get', 'set', 'incrby'] as const;
@@ -37,7 +37,10 @@ const BAD_TYPE =
 
 /** The action that `readAction` read last. */
 const action = { kind: 'get', overflow: 'wrap', isSigned: false, bits: 0, offset: 0, amount: 0n };
-/** Set by `checkActions`: the half-open byte ranges that the actions access and that they write. */
+/**
+ * Set by `checkActions`: the number of actions, the byte range `[from, to)` that they access, and the byte range
+ * `[writtenFrom, writtenTo)` that they write.
+ */
 const span = { count: 0, from: 0, to: 0, writtenFrom: 0, writtenTo: 0 };
 /** Reusable buffer for the accessed bytes, if they fit. */
 const keptPart = new Uint8Array(1024);
@@ -58,7 +61,7 @@ function readAction(args: Arguments, at: number): number {
   action.bits = parseInteger(args.bytes, args.start(at + 1) + 1, args.end(at + 1));
   if (!(action.bits >= 1 && action.bits <= (action.isSigned ? 64 : 63))) reject(BAD_TYPE);
 
-  // After a `#` the offset counts fields of this size.
+  // An offset that starts with `#` is measured in fields of this width, instead of in bits.
   const inFields = firstByteOf(args, at + 2) === HASH;
   const offset = parseInteger(args.bytes, args.start(at + 2) + (inFields ? 1 : 0), args.end(at + 2));
   action.offset = checkBitOffset(inFields ? offset * action.bits : offset);
@@ -147,7 +150,8 @@ function amountToSet(): bigint {
 }
 
 /**
- * Returns the number if it fits the action's field. Otherwise returns the nearest number that fits, or the lowest bits.
+ * Returns the number if it fits the action's field. Otherwise returns the nearest number that fits if `saturates` is
+ * set, and the number's lowest bits if it isn't.
  */
 function fit(number: bigint, saturates: boolean): bigint {
   const { kind, isSigned, bits } = action;

@@ -21,7 +21,7 @@ import { key, keysFrom, type CommandDefinition, type Growth } from './command.js
 import { toOffset } from './strings.js';
 
 const NOT_FOUND = -1;
-/** Redis limits values to 512 MB. */
+/** The number of valid bit offsets, since Redis limits values to 512 MB. */
 const BIT_OFFSETS = 2 ** 32;
 export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range';
 
@@ -102,7 +102,10 @@ function runBitcount(c: CommandContext): void {
   putInt(out, countBits(valueBytes, valueStart, range.from, range.to));
 }
 
-/** Clear bits are also found past the value, but only if the client gave no end. An empty range or value gives -1. */
+/**
+ * If the client gave no end for the range, a search for a clear bit also finds the zero padding after the value. The
+ * result is -1 if the range or the value is empty.
+ */
 function runBitpos(c: CommandContext): void {
   const { args, out } = c;
   const bit = integerAt(args, 2);
@@ -187,7 +190,8 @@ function* runBitop(c: CommandContext): Pausable<void> {
   const value = c.scratch(length);
   c.state.work.spend(0, length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
-    // Only a large value has several pieces, and it has its own buffer, which stays valid during a pause.
+    // `source` must stay valid during a pause. Only a large value has several pieces, and such a value has its own
+    // buffer, which does stay valid.
     const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
     const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
     let at = 0;

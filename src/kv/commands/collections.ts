@@ -74,7 +74,10 @@ export function addsElements(
   };
 }
 
-/** The growth of a command that stores a result. Its size is not known in advance, so `saveAs` checks the memory. */
+/**
+ * The growth of a command that stores a computed collection, such as SUNIONSTORE. The collection's size isn't known in
+ * advance, so `saveAs` checks the memory.
+ */
 export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
   growth.addElements(keyAt, 0);
 
@@ -101,7 +104,7 @@ export function parseFloatText(text: string): number {
   const [, whole, fraction = '', power = '0'] = HEXADECIMAL.exec(text) ?? [];
   if (whole === undefined) return NaN;
   let value = Number(BigInt(`0x0${whole}${fraction}`));
-  // Exact, unlike `**`, whose result depends on the platform.
+  // Repeated doubling or halving is exact, unlike `**`, whose result depends on the platform.
   for (
     let left = Math.max(-4096, Math.min(4096, Number(power) - 4 * fraction.length));
     left !== 0;
@@ -147,8 +150,8 @@ export function timeoutMsAt(args: Arguments, at: number): number {
 }
 
 /**
- * Parses the arguments of LMPOP and similar commands: `numkeys key… end [COUNT count]`. The keys are in `[firstAt,
- * endAt)`.
+ * Parses the arguments of LMPOP and similar commands: `numkeys key… end [COUNT count]`, where `end` is one of `ends`
+ * (such as LEFT or RIGHT). The keys are the arguments in `[firstAt, endAt)`.
  */
 export function multiPopOf(
   args: Arguments,
@@ -164,7 +167,8 @@ export function multiPopOf(
 }
 
 /**
- * `waitOf` for a command whose last argument is the timeout. The keys are the arguments before it, up to `keyCount`.
+ * `waitOf` for a command whose last argument is the timeout. The arguments before the timeout are keys, but at most
+ * `keyCount` of them.
  */
 export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): (args: Arguments) => Wait {
   return (args) => {
@@ -216,9 +220,9 @@ export function* openFirst<C extends Collection>(
 /** The client's node encodes a reply in one event loop turn, so the element count is limited as well as the size. */
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
- * The gRPC and HTTP APIs can't put elements back, so a pop's reply must fit into a gRPC message of the default size,
- * counting up to `FRAMING_BYTES` of overhead per element. The first element is exempt, because an oversized element
- * would otherwise block its queue.
+ * The gRPC and HTTP APIs can't put popped elements back if the reply can't be delivered. So a pop's reply must fit into
+ * a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per element. The first element is
+ * exempt, because an oversized element would otherwise block its queue.
  */
 const POP_BYTES_MAX = 15 * 1024 * 1024;
 const FRAMING_BYTES = 8;
@@ -326,12 +330,13 @@ export function* runRandomMembers<M extends Members>(
 
 const CURSOR_DIGITS_MAX = 20;
 const END_OF_CURSORS = 2 ** 32;
-/** A page ends at the next hash once it has this many bytes. */
+/** Once a page has this many bytes, it ends before the next member with a different hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 
 /**
- * HSCAN, SSCAN and ZSCAN. A packed collection is returned whole. In a large one the cursor is the hash of the next member, so
- * a scan can continue on any replica, and returns every member that exists throughout. `put` appends `width` results.
+ * HSCAN, SSCAN and ZSCAN. A packed (small) collection is returned whole. For a large collection, the cursor is the next
+ * member's hash. So a scan can continue on any replica, and returns every member that exists during the whole scan.
+ * `put` appends `width` results for each member.
  */
 export function* runMemberScan<M extends Members>(
   c: CommandContext,
@@ -367,7 +372,8 @@ export function* runMemberScan<M extends Members>(
       break;
     }
     lastHash = memberHash;
-    // One match can't pause. It passes over the member once, and again for every 32 bytes of the pattern.
+    // Matching one member can't pause, so its cost is limited. It takes one pass over the member, plus one more pass
+    // for every 32 bytes of the pattern.
     if (pattern !== null && (memberEnd - memberStart) * (pattern.length >>> 5) > MATCH_STEPS_MAX)
       reject('ERR the pattern is too long for a member of this size');
     const stepsBefore = glob?.steps ?? 0;

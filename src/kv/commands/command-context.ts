@@ -41,7 +41,10 @@ const SHORT_BYTES_MAX = 1024 * 1024;
 const FREE_COLLECTIONS = 4;
 /** Approximate memory of an open collection, not counting its packed bytes. */
 const COLLECTION_BYTES = 1024;
-/** New trees may exceed a shard's limit by this much, so that a small shard has time to evict. */
+/**
+ * When a packed collection is converted to trees, it may exceed the shard's memory limit by this much. That gives a
+ * small shard time to evict.
+ */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
 export const KEY_TOO_LONG = `ERR key is longer than ${KEY_BYTES_MAX} bytes`;
@@ -57,7 +60,7 @@ export function invalidExpireText(name: string): string {
   return `ERR invalid expire time in '${name}' command`;
 }
 
-/** Expiries for `store`, besides a time in milliseconds since the epoch. */
+/** Special expiry values for `store`. Any other value is a time in milliseconds since the epoch. */
 export const NO_EXPIRY = -1;
 export const KEEP_EXPIRY = -2;
 
@@ -66,8 +69,8 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `hint` contains the key. It is null if a hand-over blocks the command. The whole request then fails and can be
-   * retried.
+   * `hint` contains the key, or is null if a hand-over blocks the command. With a null hint, the whole request fails
+   * and can be retried.
    */
   constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
@@ -81,9 +84,12 @@ export interface LocalState {
   readonly aheadOfWallMs: number;
 }
 
-/** Replaces the lock check while a part of a cross-shard transaction runs. Its methods may throw, like `checkKey`. */
+/**
+ * Replaces the lock check while the shard runs its part of a cross-shard transaction. Its methods may throw, like
+ * `checkKey`.
+ */
 export interface KeyGuard {
-  /** The key is in the selected database. */
+  /** Called for each key that the part uses. The key is in the selected database. */
   onKey(bytes: Uint8Array, start: number, end: number): void;
   onWholeShard(): void;
 }
@@ -99,11 +105,14 @@ export class CommandContext implements CollectionHost {
   isWrite = false;
   out = new ByteWriter();
   /**
-   * For a read, the leader's clock, which determines expiry together with the applied timestamp. In `apply`, the two
-   * are equal.
+   * For a read, this is the leader's clock. A key's expiry is checked against both this time and the shard's applied
+   * timestamp. In `apply`, the two times are equal.
    */
   nowMs = 0;
-  /** How far the shard's time is ahead of the wall clock, in milliseconds: from the entry for a write, from `local` for a read. */
+  /**
+   * How far the shard's time is ahead of the wall clock, in milliseconds. A write gets it from the log entry, and a
+   * read from `local`.
+   */
   aheadOfWallMs = 0;
   /** The index of the entry that is being applied. */
   index: LogIndex = 0;
@@ -111,13 +120,15 @@ export class CommandContext implements CollectionHost {
   versionBefore = 0;
   /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
   isMarked = false;
-  /** The version that `store` gave its key, which saves `HeaderFlag.withVersion` a second lookup. */
+  /** The version that `store` gave its key. With it, a request with `HeaderFlag.withVersion` needs no second lookup. */
   storedVersion = 0;
   /** The key of the last lookup. */
   keyBytes: Uint8Array = EMPTY_BYTES;
   keyStart = 0;
   keyEnd = 0;
-  /** The first key that the running script declared; empty outside a script, or if it has none. */
+  /**
+   * The first key that the running script declared. Empty if no script is running, or if the script declared no keys.
+   */
   scriptKey: Uint8Array = EMPTY_BYTES;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
@@ -137,7 +148,10 @@ export class CommandContext implements CollectionHost {
   guard: KeyGuard | null = null;
   /** See `setIgnoresLimits`. */
   ignoresLimits = false;
-  /** Number of changes to the shard since the part first ran. They must not affect the part's random numbers. */
+  /**
+   * Number of changes to the shard since its part of a cross-shard transaction first ran. `seed` subtracts them, so
+   * that the part gets the same random numbers when it runs again.
+   */
   versionsSinceSeed = 0;
   /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
@@ -237,7 +251,9 @@ export class CommandContext implements CollectionHost {
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
-    // A committed part can't be retried. When it first ran, this key simply belonged to another shard.
+    // If a hand-over has sealed the key, the request is normally retried. But the committed part of a cross-shard
+    // transaction (`ignoresLimits`) can't be retried. It gets the same error as in its first run, when this key simply
+    // belonged to another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
@@ -250,8 +266,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For commands that affect all of the shard's keys. While the shard is sealed, some keys may already have a new
-   * owner.
+   * For commands that affect all of the shard's keys. They are rejected while the shard is sealed for a hand-over,
+   * because some keys may already have a new owner.
    * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
@@ -268,8 +284,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Calls `visit` for every `step`-th argument from 1 on, and then `finish`. If `visit` returns false, it has written the
-   * result, and the command ends. A long list pauses; a short one allocates nothing.
+   * Calls `visit` for every `step`-th argument from 1 on, and then calls `finish`. If `visit` returns false, it has
+   * written the result, and the command ends. A long argument list is processed in a generator that can pause. A short
+   * list is processed without allocating.
    */
   forEachKey(
     step: number,
@@ -380,8 +397,9 @@ export class CommandContext implements CollectionHost {
     return this.keptScratch.fill(0, 0, count);
   }
 
-  // Collections. They stay open until the command finishes, and unsaved changes are then discarded. That only works for
-  // a collection from `create`. A command that changes a collection from `open` must save it.
+  // Collections. They stay open until the command finishes. Unsaved changes to a collection from `create` are then
+  // discarded. Changes to a collection from `open` can't be discarded, so a command that makes them must save the
+  // collection.
 
   /**
    * Opens the collection at the key in argument `keyAt`. If the key is missing, the collection is empty and `exists` is
@@ -456,8 +474,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For a command with `growth: null` that must store something in order to take from a queue (`ShardState.isDraining`).
-   * @throws OUT_OF_MEMORY if the overdraft is used up.
+   * Called by a command with `growth: null` that has to store something in order to take elements from a queue, as
+   * LMOVE does. Such a command may exceed the memory limit by `DRAIN_OVERDRAFT_BYTES` (see `ShardState.isDraining`).
+   * @throws OUT_OF_MEMORY if that overdraft is used up.
    */
   beginDraining(): void {
     if (!this.hasMemoryFor(-DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
@@ -492,7 +511,7 @@ export class CommandContext implements CollectionHost {
     this.lookedUp = null;
   }
 
-  /** This lookup isn't charged, because it depends on where the command paused. */
+  /** This lookup isn't charged, because whether it is needed depends on where the command paused. */
   private lookUpAgain(collection: Collection): boolean {
     if (this.lookedUp === collection) return collection.exists;
     const { args } = this;
@@ -503,8 +522,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Checks growth that the leader hasn't reserved. The leader can't predict when a packed collection is converted to
-   * trees. With a cold tier, it also admits writes while memory is full because they can go to disk, but trees can't.
+   * Checks growth for which the leader hasn't reserved memory. This happens in two cases. First, the leader can't
+   * predict when a packed collection is converted to trees. Second, with a cold tier the leader admits writes even
+   * while memory is full, because values can go to disk. Trees can't go to disk.
    */
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
@@ -514,8 +534,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Calls `visit` for each number from `from` up to `to`, and then `finish`. If `visit` returns false, the rest is skipped.
-   * A long loop pauses. A short one allocates nothing, so hot commands pass functions that are not closures.
+   * Calls `visit` for each number in `[from, to)`, and then calls `finish`. If `visit` returns false, the remaining
+   * numbers are skipped. A long loop runs in a generator that can pause. A short loop allocates nothing, so frequently
+   * used commands should pass plain functions instead of closures.
    */
   repeat<T>(
     subject: T,
@@ -546,11 +567,14 @@ export class CommandContext implements CollectionHost {
 
   // Limits.
 
-  /** For writes that must never be rejected: a committed part, or elements that are put back. */
+  /**
+   * For writes that must never be rejected: the committed part of a cross-shard transaction, or popped elements that
+   * are put back.
+   */
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;
     this.ignoresLimits = ignoresLimits;
-    // All shards without rules share one object.
+    // All shards without rules share one `rules` object, so that object must not be modified.
     if (rules.list.length > 0) rules.areLimitsSuspended = ignoresLimits;
   }
 
@@ -581,8 +605,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Whether to yield now. Call it in each iteration of a long loop. A write that has started and can't be rolled back
-   * has to finish, so only the size of its command limits its work.
+   * Whether to yield now. Call it in each iteration of a long loop. It also checks the work budget, except in a write
+   * that has already changed something and can't be rolled back. Such a write has to finish, so only the command's size
+   * limits its work.
    * @throws BudgetExceededError
    */
   shouldPause(): boolean {
@@ -603,9 +628,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Converts a client's expiry to shard time. Shard time never goes backward, so it stays ahead for a while after all
-   * clocks jump forward and are corrected. An absolute expiry is shifted by the same amount, or the key would expire
-   * too early.
+   * Converts a client's expiry to shard time. Shard time never goes backward. If all clocks jump forward and are then
+   * corrected, shard time stays ahead of the wall clock for a while. An absolute expiry is shifted by that difference,
+   * because the key would otherwise expire too early.
    */
   expiryOf(timeMs: number, isAbsolute: boolean): number {
     const expiryMs = timeMs + (isAbsolute ? this.aheadOfWallMs : this.state.timestampMs);

@@ -17,7 +17,7 @@ export interface CommandFacts {
   /** A data command has either `write` or `readonly`, which decides whether it goes through the log. */
   readonly flags: readonly string[];
   readonly keys?: readonly KeySpec[];
-  /** ACL categories beyond those that follow from the flags. Default: the one for `group`. */
+  /** ACL categories in addition to those that the flags imply. Default: the category that matches `group`. */
   readonly categories?: readonly string[];
   readonly tips?: readonly string[];
   /** For a key with `variable_flags`: its flags for these arguments. ACL checks use them too. */
@@ -46,16 +46,16 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   /** The command has no Redis name, and only the server's own code calls it. */
   readonly isInternal?: true;
   /**
-   * Declares an upper bound on what the command adds to the key in argument `keyAt`. Called for each key that it may
-   * write. Null means that the command adds nothing, and so must run even when memory is full. By default, the size of
-   * the key's arguments is added to its value.
+   * Declares an upper bound on what the command adds to the key in argument `keyAt`. Called for each key that the
+   * command may write. Null means that the command adds nothing, and so must run even when memory is full. The default
+   * assumes that the key's value grows by the size of the key's arguments.
    * @throws ArgumentError The command then counts as adding nothing, so `run` must reject the same arguments.
    */
   readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
   /**
    * Set if the command can be split by shard (or sent to all shards, if it has no keys). Specifies how the results are
-   * joined: as a sum of integers, as OK, or as an array in key order. By default, one shard runs it with the values of
-   * all keys.
+   * joined: as a sum of integers, as OK, or as an array in key order. If it isn't set, a single shard runs the whole
+   * command, with the values of all its keys.
    */
   readonly acrossShards?: Join;
   /**
@@ -67,29 +67,36 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly clusterModeError?: (args: Arguments) => string;
   /** The error for a script, or '' if it may call the command with these arguments. */
   readonly scriptError?: (args: Arguments) => string;
-  /** For a read without keys: the argument with a pattern that all keys in its reply match; 0 for none. */
+  /**
+   * For a read without keys, such as KEYS: returns the index of the argument with the pattern that all keys in the
+   * reply match, or 0 if there is no pattern.
+   */
   readonly patternAt?: (args: Arguments) => number;
   /** Which cache metrics count the command. Default: none. */
   readonly metric?: 'get' | 'put' | 'delete';
   /** The reply contains values, so connections limit how many such commands are in flight. */
   readonly returnsValues?: true;
-  /** The command may take a value from its key without freeing its memory. Default: if it has several key specs. */
+  /**
+   * Set if the command may move a value away from its key without freeing the value's memory, as RENAME does. Defaults
+   * to true if the command has several key specs.
+   */
   readonly movesValues?: true;
   /**
-   * The reply may be the only copy of the data that the command removed, so the command runs only if its session can
-   * keep the whole reply. Defaults to true if the first key has the flags `access` and `delete`.
+   * Set if the reply may be the only copy of the data that the command removed. Such a command runs only if its session
+   * can keep the whole reply. Defaults to true if the first key has the flags `access` and `delete`, or if `putBack` is
+   * set.
    */
   readonly isTaking?: true;
   /**
-   * For a simple pop: the push that undoes it if its reply can't be written to the client. Ignoring nesting, the
-   * reply's strings must be the key (unless the command always has exactly one) and then the elements, each followed by
-   * its score, if any.
+   * For a simple pop: the push command that undoes the pop if the reply can't be written to the client. When flattened,
+   * the reply must list the key and then the elements, each followed by its score if it has one. A command that always
+   * has exactly one key omits the key.
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
   /**
-   * For a blocking command: what the Redis client's node waits for before it sends the command, or null if these
-   * arguments never block. LMPOP and ZMPOP also define it, for keys in several shards. While no key is ready, `run`
-   * must return nil or a null array, and change nothing.
+   * For a blocking command: returns what the Redis client's node waits for before it sends the command, or null if the
+   * command never blocks with these arguments. LMPOP and ZMPOP don't block, but also define it, because their keys may
+   * be in several shards. While no key is ready, `run` must return nil or a null array, and change nothing.
    * @throws ArgumentError
    */
   readonly waitOf?: (args: Arguments) => Wait | null;
@@ -146,14 +153,14 @@ export interface Growth {
 export interface KeySpec {
   readonly flags: readonly string[];
   readonly firstAt: number;
-  /** Counted from the first key, or from the end of the command if it is negative. */
+  /** The position of the last key, counted from the first key. A negative number counts from the end of the command. */
   readonly last: number;
   readonly step: number;
   /** The argument at `firstAt` is the number of keys that follow. */
   readonly isCounted: boolean;
   /**
-   * The keys are the first half of the arguments after this word. `firstAt` is then only what COMMAND reports. `firstKeyAt` must
-   * agree with the command's own parser, and returns `args.count` if there are no keys.
+   * If set, the keys are the first half of the arguments after `word`, and `firstAt` is only used in COMMAND's reply.
+   * `firstKeyAt` must agree with the command's own parser, and returns `args.count` if there are no keys.
    */
   readonly keyword: { readonly word: string; readonly firstKeyAt: (args: Arguments) => number } | null;
   /** The `KeyUse` that an ACL pattern must allow. */
@@ -193,7 +200,7 @@ export function firstKeyAt({ firstAt, isCounted, keyword }: KeySpec, args: Argum
   return isCounted ? firstAt + 1 : firstAt;
 }
 
-/** Never past the last argument. It is below `firstKeyAt` if there are no keys. */
+/** The index of the last key. It is never past the last argument, and is below `firstKeyAt` if there are no keys. */
 export function lastKeyAt({ firstAt, last, step, isCounted, keyword }: KeySpec, args: Arguments): number {
   if (keyword !== null) return ((keyword.firstKeyAt(args) + args.count) >>> 1) - 1;
   if (last < 0) return args.count + last;
@@ -254,7 +261,8 @@ export const DATA_ARGUMENTS_MAX = 256 * 1024;
  */
 const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
 /**
- * The limit for all other commands. Each argument may cost a search or a long reply, as in CONFIG GET or COMMAND INFO.
+ * The argument limit for all other commands. Each argument may cost a search or a long reply, as in CONFIG GET or
+ * COMMAND INFO.
  */
 const OTHER_ARGUMENTS_MAX = 1024;
 /**
@@ -285,7 +293,7 @@ export class Command implements Action {
   /** True for a client command that may have several keys and can't be split by shard. */
   readonly needsOneShard: boolean;
   readonly subcommands: Command[] = [];
-  /** 0 unless it is a data command. */
+  /** The command's id in the log, or 0 if it isn't a data command. */
   readonly id: number;
   readonly clusterVersion: number;
   readonly isWrite: boolean;
@@ -316,8 +324,8 @@ export class Command implements Action {
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
     const [first] = this.keys;
     this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
-    // A blocked client waits on every shard that has one of its keys. The exceptions are moves, which have a target
-    // key, and group reads, which take from all streams at once.
+    // A blocked client waits on every shard that has one of its keys. The exceptions are BLMOVE and BRPOPLPUSH, which
+    // have a target key, and XREADGROUP, which reads from all of its streams at once.
     const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
     const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
     this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
@@ -340,8 +348,8 @@ export class Command implements Action {
   }
 
   /**
-   * Whether a trailing list of keys is complete. For example, MSET needs a value for each key. Redis checks this after
-   * queuing.
+   * Whether a trailing list of keys is complete. For example, MSET needs a value for each key. In a transaction, Redis
+   * checks this when the command runs, not when it is queued.
    */
   hasWholeKeys(count: number): boolean {
     const spec = this.keys[this.keys.length - 1];

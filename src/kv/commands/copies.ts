@@ -1,8 +1,9 @@
 /**
- * Internal commands that backups, imports and followers use to copy values of any size. Collections are copied in their
- * portable form (docs/decisions/0108-copies-of-collections.md). A collection of several pieces is built under an
- * expiring staging key, and moves to its real key with the last piece. Each piece includes the version that the
- * previous piece returned.
+ * Internal commands that copy values of any size. They are used by backups, imports and followers (processes that
+ * continuously copy keys from another cluster or server). Collections are copied in their portable form
+ * (docs/decisions/0108-copies-of-collections.md). A collection of several pieces is built under an expiring staging
+ * key, and moves to its real key with the last piece. Each piece is sent with the staging key's version, which the
+ * command for the previous piece returned.
  */
 import {
   bytesOfElement,
@@ -50,7 +51,7 @@ export interface RangeOptions {
   readonly rangeLength: number;
   /** For a collection, the range applies to the piece that starts at this element. */
   readonly elementIndex: number;
-  /** The version to read, if the replica has kept it; 0: the current one. */
+  /** The version to read, if the replica has kept it. 0 means the current version. */
   readonly keptVersion: number;
   /** Makes the replica keep the current version if there are more pieces to read. */
   readonly keepsVersion: boolean;
@@ -104,7 +105,7 @@ function runReadRange(c: CommandContext): void {
 
 export interface Staging {
   readonly key: Uint8Array;
-  /** The result of the previous piece, or 0 for the first piece. */
+  /** The version that the command for the previous piece returned, or 0 for the first piece. */
   readonly version: number;
 }
 
@@ -125,7 +126,10 @@ export interface LoadOptions {
   readonly staging: Staging | null;
 }
 
-/** Encodes the last piece. The result is 1, 0 if the key exists and `ifAbsent` is set, or `STAGING_LOST`. */
+/**
+ * Encodes the last piece. The result is 1 if the collection was stored, 0 if the key exists and `ifAbsent` is set, or
+ * `STAGING_LOST`.
+ */
 export function encodeLoadPiece(
   w: ByteWriter,
   key: Uint8Array,
@@ -154,7 +158,10 @@ export function addElement({ work }: CommandContext, collection: Collection, ele
   return collection.addElement(element);
 }
 
-/** Stores such a collection under the key in argument 1. If the expiry is in the past, deletes the key instead. */
+/**
+ * Stores a collection that has no key yet under the key in argument 1. If the expiry is in the past, deletes the key
+ * instead.
+ */
 export function publish(c: CommandContext, collection: Collection, expiryMs: number): void {
   if (expiryMs < 0 || expiryMs > c.state.timestampMs) {
     collection.expiryMs = Math.max(0, expiryMs);
@@ -201,7 +208,8 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   const collection = yield* withPiece(c, 5, version);
   if (collection === null) return putInt(out, STAGING_LOST);
   const isKept = (flags & LoadFlag.ifAbsent) !== 0 && c.find(1);
-  // Delete the staging key first, or the collection would count twice. As a result, a full prefix also aborts the copy.
+  // Delete the staging key first, or the collection's memory would count twice. So if a prefix limit then rejects the
+  // collection, the staged pieces are gone too.
   if (version !== 0 && c.find(5)) {
     if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw OUT_OF_MEMORY;
     c.deleteFound();
@@ -210,7 +218,10 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   putInt(out, isKept ? 0 : 1);
 }
 
-/** Estimates a collection's charge from its size in a copy. It may need more, so `saveAs` checks the memory again. */
+/**
+ * Estimates a collection's charge from its size in a copy. The real charge may be higher, so `saveAs` checks the memory
+ * again.
+ */
 export function estimateCharge(type: string | undefined, copyBytes: number): number {
   return 2 * copyBytes + (type === 'stream' ? EMPTY_STREAM_BYTES : 0);
 }

@@ -17,11 +17,11 @@ const CASE_BIT = 0x20;
 export const TEXT_BYTES_MAX = 512;
 const SIGNIFICANT_DIGITS = 17;
 const FRACTION_DIGITS_MAX = 17;
-/** Digits before the point: about the range of a double. */
+/** The maximum number of digits before the point, which is about the range of a double. */
 const INTEGER_DIGITS_MAX = 309;
 /**
- * The longest text that `addDecimals` returns: such an integer with its sign. A number with a fraction has about 17
- * digits.
+ * The longest text that `addDecimals` returns: an integer of `INTEGER_DIGITS_MAX` digits, with its sign. A number with
+ * a fraction is shorter, since it has about 17 digits.
  */
 export const SUM_TEXT_BYTES_MAX = 1 + INTEGER_DIGITS_MAX;
 /** Digits this far after the decimal point never affect a sum. */
@@ -90,7 +90,7 @@ function roundedTo(value: bigint, count: number): bigint {
   return value < 0n ? quotient - 1n : quotient + 1n;
 }
 
-/** Without an exponent, and without trailing zeros. */
+/** Formats the number without an exponent, and without trailing zeros after the point. */
 function print(coefficient: bigint, exponent: number): string {
   if (coefficient === 0n) return '0';
   if (exponent >= 0) return coefficient.toString() + '0'.repeat(exponent);

@@ -75,9 +75,12 @@ const FREQUENCY_MAX = 255;
 /** A checksum costs one step per byte, and can pause after this many bytes. */
 const CHECKSUM_PIECE_BYTES = 128 * 1024;
 const EXPANDED_BYTES_PER_STEP = 4;
-/** The cost of processing one step of a value's layout. */
+/** The cost of processing one item that a `ValueLayout` yields, such as a length or a string. */
 const LAYOUT_STEPS = 30;
-/** Storing an element can't pause, and compression hides the element's size from the node's value size limit. */
+/**
+ * The maximum size of one element, because storing an element can't pause. The node's value size limit doesn't cover
+ * this, since it sees only the compressed payload.
+ */
 const ELEMENT_BYTES_MAX = 16 * 1024 * 1024;
 
 const BAD_FOOTER = 'ERR DUMP payload version or checksum are wrong';
@@ -166,7 +169,7 @@ function readStringHead(reader: ByteReader): StringHead {
     return { encoding: 'integer', storedLength: 0, length: INTEGER_BYTES_MAX };
   const storedLength = readLength(reader);
   const length = isCompressed ? readLength(reader) : storedLength;
-  // LZF output is at most twice as long as its input.
+  // The LZF-compressed form of a string is at most twice as long as the string itself.
   if (storedLength > reader.remaining || storedLength > 2 * length) reject(BAD_FORMAT);
   return { encoding: isCompressed ? 'compressed' : 'plain', storedLength, length };
 }
@@ -182,7 +185,7 @@ function* readWholeString(c: CommandContext, reader: ByteReader): Pausable<Uint8
   return (yield* decompressLzfInPieces(stored, 0, storedLength, length)) ?? reject(BAD_FORMAT);
 }
 
-/** Runs the layout of a value, and adds its elements to the collection. */
+/** Reads a value as `valueLayout` describes it, and adds the value's elements to the collection. */
 function* readElements(
   c: CommandContext,
   reader: ByteReader,
@@ -209,7 +212,9 @@ function* readElements(
   if (collection.isEmpty) reject(BAD_FORMAT);
 }
 
-/** Returns a string, or a collection without a key. Any version is accepted, as long as its type is known. */
+/**
+ * Returns a string, or a collection without a key. Any RDB version is accepted, as long as the value's type is known.
+ */
 function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
   const { args } = c;
   const start = args.start(PAYLOAD_AT);

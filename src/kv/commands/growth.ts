@@ -18,7 +18,10 @@ export function mayGrow({ isWrite, definition }: Command): boolean {
   return isWrite && definition?.growth !== null;
 }
 
-/** Reports what the command adds to one key. Returns false if its arguments are invalid, so that it adds nothing. */
+/**
+ * Reports what the command adds to one key. Returns false if the arguments are invalid, in which case the command adds
+ * nothing.
+ */
 function declareKey(
   growth: Growth,
   command: Command,
@@ -38,8 +41,8 @@ function declareKey(
 }
 
 /**
- * The size of the arguments that belong to a key. If keys alternate with other arguments, these are the ones up to the
- * next key. Otherwise all arguments count.
+ * The total size of the arguments that belong to a key. If keys alternate with other arguments, as in MSET, these are
+ * the arguments before the next key. Otherwise they are all arguments except for the key itself.
  */
 function argumentBytesOf(args: Arguments, { step }: KeySpec, keyAt: number): number {
   if (step > 1) return args.end(Math.min(keyAt + step, args.count) - 1) - args.end(keyAt);
@@ -61,13 +64,17 @@ export interface ValueLengths {
 }
 
 /**
- * An upper bound on what commands add to a shard's charge and item count. What COPY and BITOP add depends on values
- * that writes in flight may change, so these commands check again when they run (`CommandContext.hasMemoryFor`).
+ * An upper bound on what commands add to a shard's charge and item count. COPY and BITOP add an amount that depends on
+ * existing values, and writes in flight may change those values. So these commands check the memory again when they run
+ * (`CommandContext.hasMemoryFor`).
  */
 export class GrowthEstimate implements Growth {
   bytes = 0;
   items = 0;
-  /** The request may need less, and checks the memory itself when it runs. So it must not be rejected for lack of memory. */
+  /**
+   * Set if the request may need less than the estimate, and checks the memory itself when it runs, as a script does.
+   * The leader must not reject such a request for lack of memory.
+   */
   isEstimate = false;
   /** The argument with the key that was declared last. */
   keyAt = 0;
@@ -112,7 +119,9 @@ export class GrowthEstimate implements Growth {
     this.append(keyAt, valueBytes);
   }
 
-  /** A move adds at most its new name, and for a moment one item. */
+  /**
+   * A move adds at most the size of the new key name. It also adds one item for a moment, until the old key is deleted.
+   */
   copy(sourceAt: number, targetAt: number, isMove: boolean): void {
     this.append(targetAt, isMove ? 0 : this.valueLengthOf(sourceAt));
   }
@@ -127,9 +136,9 @@ export class GrowthEstimate implements Growth {
  * Checks the writes of a transaction or multi-key command against their prefix limits before anything changes, so that
  * a full prefix rejects either all writes or none. Memory that the writes free isn't credited.
  *
- * The sizes of a script's writes, and of copies of values that the same transaction writes, aren't known in advance.
- * They are checked when they are written. The plan affects results, so changing a command's growth needs a new cluster
- * version.
+ * Two kinds of writes have sizes that aren't known in advance: a script's writes, and copies of values that the same
+ * transaction writes. They are checked when they are written. The plan affects results, so changing a command's growth
+ * needs a new cluster version.
  */
 export class PrefixPlan implements Growth {
   private readonly addedBytesOf = new Map<ReplicatedRule, number>();
@@ -228,7 +237,10 @@ export class PrefixPlan implements Growth {
     return this.state.rules.match(args.bytes, args.start(keyAt), args.end(keyAt));
   }
 
-  /** The current charge of a key; 0 unless all of its rules have counted it. */
+  /**
+   * The key's current charge. Returns 0 if the key is absent, or if one of its rules hasn't counted it yet (a new rule
+   * counts existing keys gradually).
+   */
   private countedCharge(longest: ReplicatedRule, database: number, keyAt: number): number {
     const { args, state } = this;
     const hash = state.hash(args.bytes, args.start(keyAt), args.end(keyAt));

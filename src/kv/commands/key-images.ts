@@ -27,14 +27,20 @@ import { addElement, estimateCharge } from './copies.js';
 const EXPORT_KEY = { id: 500, isWrite: false };
 const IMPORT_KEY = { id: 501, isWrite: true };
 
-/** With `expiry`, the value is kept and only its expiry is updated. */
+/**
+ * What an image contains. An image of the form `expiry` has no value: the key keeps its value, and only its expiry is
+ * updated.
+ */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
 const IMAGE_HEAD_BYTES = 9;
 /** How many times more it costs to encode a piece's elements than to copy its bytes. */
 const PIECE_COST_FACTOR = 8;
 const EVENT_NAMES: readonly number[] = Object.values(EventName);
 
-/** The result is the key's image, or its size as an int if that is over `bytesMax`. */
+/**
+ * Encodes a read of a key's image. If the value is larger than `bytesMax`, the result is the value's size as an int
+ * instead.
+ */
 export function encodeExportKey(w: ByteWriter, database: number, name: Uint8Array, bytesMax: number): void {
   const start = w.length;
   beginCall(w, EXPORT_KEY);
@@ -59,7 +65,7 @@ export function encodeImportKey(
   putNumber(w, event);
 }
 
-/** The image of the key that was looked up last. Without `hasValue` it has only the expiry. */
+/** The image of the key that was looked up last. If `hasValue` is false, the image contains only the expiry. */
 export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = true): Pausable<Uint8Array> {
   const { found } = c.state;
   const isString = found.type === STRING_TYPE;
@@ -80,7 +86,7 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
     if ((index = nextIndex) === 0) return w.view();
     if (!c.shouldPause()) continue;
     yield;
-    // Not charged, since it depends on where the command pauses.
+    // Look up the key again after the pause. This isn't charged, since replicas pause at different points.
     c.state.find(keyBytes, keyStart, keyEnd, c.nowMs);
     c.state.loadFound();
   }

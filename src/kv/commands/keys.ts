@@ -75,9 +75,9 @@ function rewriteFound({ state }: CommandContext, expiryMs: number): void {
 }
 
 /**
- * The TTL of the item that was found, or -1 if it has no expiry. The TTL counts from the later of the applied timestamp
- * and the leader's clock, because a shard's timestamp doesn't advance without writes. If the item has expired by the
- * leader's clock, its lookup has set `needsTime`, and this result is discarded.
+ * The TTL of the item that was found, or -1 if it has no expiry. The TTL is measured from the applied timestamp or the
+ * leader's clock, whichever is later, because a shard's timestamp doesn't advance without writes. If the item has
+ * already expired by the leader's clock, the lookup has set `ShardState.needsTime`, and this result is discarded.
  */
 export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
   const { expiryMs } = state.found;
@@ -151,7 +151,7 @@ export function checkDatabase(database: number): number {
   return database >= 0 && database < DATABASE_COUNT ? database : reject('ERR DB index is out of range');
 }
 
-/** The key and the length of the item that is being moved, for the rules of its prefix. */
+/** Holds the old key and the value length of the item that is being moved. Prefix rules need them to check the move. */
 const moved = new Item();
 
 /**
@@ -269,7 +269,7 @@ function runMove(c: CommandContext): void {
 
 // OBJECT and MEMORY USAGE.
 
-/** Redis stores longer strings separately from their object headers. */
+/** The longest string that Redis reports as `embstr`. It stores longer strings separately from their object headers. */
 const EMBEDDED_BYTES_MAX = 44;
 
 /** Runs `put` for the key in argument `keyAt`, if it exists. This doesn't count as a use of the key. */

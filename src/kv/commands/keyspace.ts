@@ -54,7 +54,7 @@ import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
 export const SCAN_COUNT_MAX = 10_000;
 export const SCAN_COUNT_DEFAULT = 10;
 const CURSOR_DIGITS_MAX = 16;
-/** A page ends at the next hash once it has this many bytes of keys. */
+/** Once a page has this many bytes of keys, it ends before the next key with a different hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** A page also ends after this many steps of pattern matching, which take a few milliseconds. */
 const PAGE_STEPS_MAX = 1_000_000;
@@ -62,7 +62,7 @@ const PAGE_STEPS_MAX = 1_000_000;
  * A page is read in parts of this many steps, and can pause between them. This matters for cold keys, which are slow.
  */
 const PART_STEPS = 200_000;
-/** KEYS fails if it finds more keys, or more bytes of keys. */
+/** KEYS fails if the number or the total size of the matching keys exceeds these limits. */
 export const KEYS_COUNT_MAX = 1_000_000;
 export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 export const TOO_MANY_KEYS = 'ERR KEYS matched too many keys for one reply; use SCAN';
@@ -92,7 +92,7 @@ const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep
 
 /**
  * Encodes a read of one page of keys. `fromHash` is 0, or the next hash returned by the previous page. `pattern` is a
- * glob, or null for all keys. `type` is the code of the only type to return.
+ * glob, or null for all keys. If `type` is given, only keys with that type code are returned.
  *
  * The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`. With `bounds` it is `array(4) [int next
  * hash; int last slot of the page; int digest of the placements; array of keys]`.
@@ -151,8 +151,9 @@ export function encodeRandomKey(w: ByteWriter, atHash: number): void {
 }
 
 /**
- * Visits `countMax` keys (including expired ones) starting at `fromHash`, and then the remaining keys in the last key's
- * hash step. Appends matching keys to `out`, and counts them in `c.tally`. Returns the next hash.
+ * Visits `countMax` keys (including expired ones) starting at `fromHash`, and then continues until the hash reaches the
+ * next multiple of `bounds.hashStep`. Appends matching keys to `out`, and counts them in `c.tally`. Returns the hash at
+ * which the next page starts.
  */
 function* scanPage(
   c: CommandContext,
@@ -262,7 +263,7 @@ export interface ScanOptions {
   readonly cursor: number;
   count: number;
   pattern: Uint8Array | null;
-  /** For `encodeScan`. */
+  /** The type code to pass to `encodeScan`. */
   type: number;
 }
 
@@ -288,8 +289,8 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 }
 
 /**
- * For scripts, which see only their own shard. Only the cursor's hash is used, even if the script's keys have moved to
- * another shard.
+ * SCAN for scripts, which see only their own shard. It uses only the cursor's hash and ignores the other fields, even
+ * if the script's keys have moved to another shard since the cursor was returned.
  */
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
@@ -329,8 +330,9 @@ function* runKeys(c: CommandContext): Pausable<void> {
 }
 
 /**
- * Returns the first live key at or after a hash, wrapping around. The probability of a key is proportional to the gap before
- * its hash. Nil if the shard is empty, or if too many expired items come first.
+ * Returns the first live key at or after a hash, wrapping around. For a random hash, a key's chance of being picked is
+ * proportional to the gap between its hash and the previous key's hash. The result is nil if the shard is empty, or if
+ * too many expired items come first.
  */
 function putKeyAfter(c: CommandContext, atHash: number): void {
   const { state, out } = c;
@@ -380,7 +382,7 @@ const SWAP_STRANDS_KEYS =
   'CROSSSLOT these databases have different placements, so their keys would end up in the wrong shards. ' +
   'Place both in the same shard with: quorate place database N --shard ID';
 
-/** Every shard makes the same decision, whether or not it has keys in these databases. */
+/** Every shard makes the same decision to accept or reject the swap, whether or not it has keys in these databases. */
 function runSwapdb(c: CommandContext): void {
   const { args, state, out } = c;
   const first = int32At(args, 1, 'ERR invalid first DB index');

@@ -12,7 +12,10 @@ import { key, type CommandDefinition } from './command.js';
 
 /** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
-/** A shorter value is counted as having this length, because each byte of the other value has a fixed cost. */
+/**
+ * For the limit and the cost, a value counts as at least this long, because each byte of the other value has a fixed
+ * cost.
+ */
 const COUNTED_BYTES_MIN = 64;
 /** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */
 const PAIRS_AS_BYTE = 4;
@@ -124,7 +127,7 @@ function putPlace(out: CommandContext['out'], start: number, end: number): void 
 }
 
 /**
- * Computes the longest common subsequence of two byte strings, 32 steps at a time (Crochemore, Hyyrö).
+ * Computes the longest common subsequence of two byte strings, 32 cells at a time (Crochemore, Hyyrö).
  *
  * L(i, j) is its length for the first i bytes of `a` and the first j bytes of `b`. A row has one bit for each j, which
  * is clear where L(i, j) is greater than L(i, j - 1). Each row is computed with one multi-word addition, from the
@@ -134,7 +137,7 @@ class CommonSubsequence {
   readonly length: number;
   /** Number of words per row. */
   private readonly words: number;
-  /** All rows, or only the last one. */
+  /** The bits of all rows, if `keepsRows` was set. */
   private readonly rows: Int32Array;
 
   /** The work is proportional to the product of both lengths. `dropsFromA` can only be used with `keepsRows`. */

@@ -204,7 +204,7 @@ interface Search {
   readonly isBackwards?: boolean;
   /** Number of matches to skip. */
   readonly skipped?: number;
-  /** Maximum numbers of matches to return and of elements to compare. 0 means no limit. */
+  /** The maximum number of matches to return, and the maximum number of elements to compare. 0 means no limit. */
   readonly countMax: number;
   readonly comparedMax?: number;
 }

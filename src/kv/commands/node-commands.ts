@@ -178,7 +178,9 @@ readonly 1 loading,stale,fast connection - -
 readwrite 1 loading,stale,fast connection - -
 `;
 
-/** With BCAST a client gets the names of keys that it hasn't read. */
+/**
+ * With BCAST, a client receives the names of keys that it hasn't read, so its user must be allowed to see those names.
+ */
 const checkTracking: AccessCheck = (grant, args, budget) => {
   let isBroadcast = false;
   let hasPrefix = false;

@@ -18,7 +18,7 @@ import type { CommandDefinition } from './command.js';
 
 /** A cursor is `database * 2^32 + hash`. This cursor is past the last key. */
 export const KEY_COUNT_END = DATABASE_COUNT * END_OF_HASHES;
-/** One page takes a few milliseconds. */
+/** The maximum number of steps for one page, which take a few milliseconds. */
 const PAGE_STEPS = 200_000;
 const COUNT_KEYS = { id: 460, isWrite: false };
 
@@ -36,7 +36,7 @@ export function encodeCountKeys(w: ByteWriter, cursor: number, table: KeyPlaceme
   putValue(w, encoded.view());
 }
 
-/** Null if the result is a failure. */
+/** Reads the result of `encodeCountKeys`. Returns null if the command failed. */
 export function readKeyCount(r: ByteReader): KeyCount | null {
   if (r.u8() !== Tag.array || r.u32() !== 2) return null;
   const next = (): number => {

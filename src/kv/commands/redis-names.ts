@@ -36,7 +36,7 @@ const NEWER_NAMES = `
   msetex trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr
   vsim waitaof xackdel xcfgset xdelex xidmprecord xnack
 `;
-/** Subcommands and ACL categories of those servers that have no equivalent in Quorate. */
+/** Subcommands and ACL categories of Redis and Valkey that have no equivalent in Quorate. */
 const UNSERVED_ACL_NAMES = `
   client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot
   cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats
@@ -57,7 +57,7 @@ export function isRedisCommand(name: string): boolean {
   return REDIS_COMMANDS.has(name);
 }
 
-/** Whether a rule from another server's ACL LIST may have this name, although it matches no command here. */
+/** Whether the name is valid in an ACL rule of Redis or Valkey, although it matches no command in Quorate. */
 export function isUnservedAclName(name: string): boolean {
   return UNSERVED_ACL_NAMES.includes(name) || MODULE_COMMAND.test(name);
 }

@@ -159,7 +159,7 @@ function isNamed(name: string, bytes: Uint8Array, start: number, end: number): b
   return true;
 }
 
-/** The length and four letters spread the names well enough. */
+/** Hashes the length, the first three letters and the last letter, which spreads the names well enough. */
 function hashName(bytes: Uint8Array, start: number, end: number): number {
   if (end - start < 3) return 0;
   const a = (bytes[start] as number) | 32;
@@ -205,7 +205,10 @@ export function checkKeys(c: CommandContext, command: Command, args: Arguments):
   }
 }
 
-/** A key may have a different slot in another database. The command checks that key when it looks it up. */
+/**
+ * The key specs to check up front. They exclude a target key in another database, where the key may have a different
+ * slot. The command checks that key when it looks it up.
+ */
 function keysInOwnDatabase({ keys, definition }: Command, args: Arguments): Command['keys'] {
   return (definition?.targetDatabaseOf?.(args) ?? -1) < 0 ? keys : keys.slice(0, 1);
 }
@@ -222,7 +225,8 @@ function* runWithManyKeys(
       if (c.shouldPause()) yield;
     }
   }
-  // A command that stores a single value is checked when it does so, with the exact size.
+  // A command that stores a single value needs no plan: the prefix limits are checked when the value is stored, with
+  // its exact size.
   const storesMany = command.keys.some(
     ({ isWritten, last, isCounted }) => isWritten && (last !== 0 || isCounted),
   );
@@ -305,7 +309,9 @@ function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHin
   );
 }
 
-/** Errors that depend on more than a command's keys. In a cross-shard transaction they abort the whole part. */
+/**
+ * Errors that depend on more than a command's keys. In a cross-shard transaction, they abort this shard's whole part.
+ */
 const LIMIT_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
 
 function endNested({ state: { work }, guard }: CommandContext, out: ByteWriter, mark: number): void {

@@ -16,7 +16,10 @@ export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 
 /** The slots below the range have been scanned. If `hash` is 0, `lastSlot` is meaningless. */
 export interface ScanCursor extends ScanRange {
-  /** The number of changes that would force the scan to restart, modulo `CURSOR_CHANGE_COUNTS`. */
+  /**
+   * The number of routing or placement changes so far, modulo `CURSOR_CHANGE_COUNTS`. If it differs from the cluster's
+   * current count, the scan restarts.
+   */
   readonly changeCount: number;
   /** A scan of one node's shards ran into a hand-over, and now covers all shards. */
   readonly isWidened: boolean;

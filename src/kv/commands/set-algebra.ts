@@ -65,7 +65,8 @@ function* combine(
   aggregate: Aggregate,
   emit: Emit,
 ): Pausable<void> {
-  // Redis adds scores in this order, which decides how they are rounded.
+  // Redis adds scores in this order, from the smallest source to the largest. The order determines how the sum is
+  // rounded.
   const sources = operation === 'diff' ? given : given.toSorted((a, b) => a.members.size - b.members.size);
   const others = operation === 'union' ? [] : sources.slice(1);
   for (const source of operation === 'union' ? sources : sources.slice(0, 1)) {

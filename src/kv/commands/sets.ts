@@ -31,7 +31,7 @@ import { key, type CommandDefinition } from './command.js';
 
 /** The cost of reading a popped member, finding it again, and removing it. */
 const POP_STEPS = 130;
-/** The tag and the length of a member in a result. */
+/** The size of the tag and the length that precede a member's bytes in a result. */
 const BYTES_HEAD_BYTES = 5;
 
 function addMember(c: CommandContext, set: MemberSet, at: number): void {
@@ -79,7 +79,8 @@ function runSmove(c: CommandContext): void {
   if (rank === ABSENT) return;
   c.beginDraining();
   addMember(c, target, 3);
-  // Redis reports the removal first. But if a rule can reject the new member, that must happen before the removal.
+  // Redis reports the removal before the addition. But if a prefix limit could reject the new member, save the target
+  // first, so that a rejection leaves the source unchanged.
   if (c.state.rules.hasLimits) c.save(target, EventName.sadd);
   source.removeAt(rank);
   c.save(source, EventName.srem);

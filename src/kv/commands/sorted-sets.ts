@@ -148,7 +148,10 @@ function addPairs(c: CommandContext, pairs: number): RestOfWork {
   return c.repeat(c.open(1, SORTED_SET), 0, pairs, addPair, finishAdd);
 }
 
-/** With INCR, writes the reply. Otherwise updates the count for the reply. */
+/**
+ * Adds or updates one member. With INCR, it also writes the reply. Otherwise it updates `c.tally`, which becomes the
+ * reply.
+ */
 function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
   const { args, options, out } = c;
   const memberAt = (options >>> ADD_BITS) + 2 * pair + 1;
@@ -230,7 +233,7 @@ function scoreBoundAt(c: CommandContext, at: number, isMax: boolean): Bound {
   return (zset) => zset.indexOfScore(score, isMax !== isExclusive);
 }
 
-/** As in Redis, ranges of members make sense only if all scores are equal. */
+/** As in Redis, lexicographical ranges make sense only if all scores are equal. */
 function lexBoundAt({ args }: CommandContext, at: number, isMax: boolean): Bound {
   const length = lengthOf(args, at);
   const mark = length === 0 ? 0 : args.bytes[args.start(at)];
@@ -250,7 +253,10 @@ function lexBoundAt({ args }: CommandContext, at: number, isMax: boolean): Bound
   };
 }
 
-/** Parses the range in the arguments `at` and `at + 1`. If it is reversed, they count from the highest member. */
+/**
+ * Parses the range in the arguments `at` and `at + 1`. In a reversed range, ranks count from the highest member, and
+ * the maximum comes before the minimum.
+ */
 function rangeAt(c: CommandContext, at: number, kind: RangeKind, isReversed = false): Range {
   if (kind === 'rank') {
     const [first, last] = [integerAt(c.args, at), integerAt(c.args, at + 1)];
@@ -273,7 +279,7 @@ interface RangeOptions {
   isReversed: boolean;
   hasScores: boolean;
   offset: number;
-  /** Negative for no limit. */
+  /** The maximum number of members to return. A negative number means no limit. */
   limit: number;
 }
 
@@ -311,7 +317,10 @@ function rangeOptionsOf(
   return options;
 }
 
-/** Opens the key in argument `keyAt`, and returns the indexes that the range after it and the options select. */
+/**
+ * Opens the key in argument `keyAt`, and parses the range that follows the key. Returns the sorted set, and the indexes
+ * `[from, to)` that the range and the options select.
+ */
 function select(
   c: CommandContext,
   keyAt: number,

@@ -92,14 +92,20 @@ function optionLengthAt(args: Arguments, at: number): number {
   return at + length <= args.count ? length : 0;
 }
 
-/** The index of the first key; `args.count` without STREAMS. A group or consumer may be named "streams". */
+/**
+ * The index of the first key, or `args.count` if STREAMS is missing. It parses the options instead of searching for the
+ * word, because a group or consumer may be named "streams".
+ */
 function firstStreamAt(args: Arguments): number {
   let at = 1;
   for (let length = 0; (length = optionLengthAt(args, at)) > 0;) at += length;
   return isWord(args, at, 'streams') ? at + 1 : args.count;
 }
 
-/** The first half of the arguments after STREAMS. Redis looks for that word from argument `searchAt` on. */
+/**
+ * The key spec for XREAD and XREADGROUP: the keys are the first half of the arguments after STREAMS. Redis looks for
+ * that word from argument `searchAt` on.
+ */
 export function streamKeys(searchAt: number): KeySpec {
   return { ...key(searchAt, 'RO access', -1), keyword: { word: 'STREAMS', firstKeyAt: firstStreamAt } };
 }
@@ -146,7 +152,10 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
   return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck };
 }
 
-/** `CommandDefinition.waitOf` of XREAD. With an invalid ID it doesn't block, so that the shard reports the first error. */
+/**
+ * `CommandDefinition.waitOf` of XREAD. If an ID is invalid, the command doesn't block. It goes straight to the shard,
+ * which reports the first error.
+ */
 export function waitOfXread(args: Arguments): Wait {
   const { firstAt, keyCount, timeoutMs } = readOptionsOf(args, false);
   const endAt = firstAt + keyCount;
@@ -166,7 +175,7 @@ export function waitOfXreadgroup(args: Arguments): Wait | null {
   return { timeoutMs, condition: 'group', firstAt, endAt, count: countMax, groupAt };
 }
 
-/** `CommandDefinition.scriptError` of both commands. */
+/** `CommandDefinition.scriptError` of XREAD and XREADGROUP. */
 export function blockInScriptError(args: Arguments): string {
   for (let at = 1, length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
     if (isWord(args, at, 'block'))

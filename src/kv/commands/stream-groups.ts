@@ -1,8 +1,8 @@
 /**
  * Commands that change consumer groups. XREADGROUP runs here in its non-blocking form, as it does in a transaction.
  *
- * Delivering an entry stores a pending entry. Commands that deliver entries run even when memory is full, up to the
- * overdraft for draining, because consumers could otherwise never empty a full stream.
+ * Delivering an entry stores a pending entry, which takes memory. Commands that deliver entries may still exceed the
+ * memory limit by `DRAIN_OVERDRAFT_BYTES`, because consumers could otherwise never empty a full stream.
  */
 import { KeyUse } from '../acl/index.js';
 import {
@@ -150,7 +150,7 @@ class Delivery {
     this.chargeBefore = stream.charge;
   }
 
-  /** Marks the consumer as seen. */
+  /** Returns the consumer, after creating it or marking it as seen. */
   consumer(): Consumer {
     if (this.acting !== null) return this.acting;
     const { group, name, nowMs } = this;
@@ -181,7 +181,7 @@ class Delivery {
   }
 }
 
-/** The clock may have gone back since the delivery. */
+/** The time since the entry was delivered. It is never negative, even if the clock has gone back since then. */
 export function idleMsOf({ deliveredMs }: Pending, nowMs: number): number {
   return Math.max(0, nowMs - deliveredMs);
 }
@@ -300,7 +300,7 @@ interface ClaimOptions {
   isForced: boolean;
   isJustId: boolean;
   deliveredMs: number;
-  /** Negative if it isn't given. */
+  /** The value of RETRYCOUNT, or a negative number if that option isn't given. */
   deliveries: number;
   readonly lastId: StreamId;
 }
@@ -497,7 +497,8 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   const consumer = groups.findConsumer(group, nameAt(c.args, 4));
   if (consumer === null) return putInt(c.out, 0);
   const [from, to] = groups.pendingRanks(group, consumer);
-  // Each removal also deletes a record before this range, which shifts the ranks.
+  // A pending entry has two records. Each removal also deletes the record that comes before this range, so the range
+  // starts one rank lower each time.
   for (let i = 0; i < to - from; i++) {
     groups.removePending(group, groups.pendingAt(group, from - i).id);
     if (c.shouldPause()) yield;

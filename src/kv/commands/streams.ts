@@ -53,14 +53,16 @@ export const TRIM_UNIT = 100;
 const TRIM_LIMIT_DEFAULT = 100 * TRIM_UNIT;
 /** Maximum cost of finding an entry and removing it from the middle of a page. */
 const DELETE_STEPS = 1200;
-/** A larger entry would not fit into a reply, so a consumer group could never get past it. */
+/**
+ * The maximum size of an entry. A larger entry wouldn't fit into a reply, so a consumer group could never get past it.
+ */
 const ENTRY_BYTES_MAX = RESULT_BYTES_MAX - 1024 * 1024;
 const STAR = 0x2a;
 const DASH = 0x2d;
 
 // Adding and trimming.
 
-/** The arguments of XADD and XTRIM. Neither pauses, so one object serves all commands. */
+/** The arguments of XADD and XTRIM. Neither command pauses, so all calls can share one object. */
 class AddOptions {
   strategy: 'none' | 'maxlen' | 'minid' = 'none';
   lengthMax = 0;
@@ -74,7 +76,7 @@ class AddOptions {
   readonly id = new StreamId();
 
   /**
-   * Returns the index of XADD's first field.
+   * Parses the arguments, and returns the index of XADD's first field.
    * @throws ArgumentError
    */
   read(args: Arguments, isAdd: boolean): number {
@@ -114,7 +116,7 @@ class AddOptions {
     return allowed === size ? size : allowed - (allowed % TRIM_UNIT);
   }
 
-  /** Returns the index of its last argument. */
+  /** Parses the arguments of MAXLEN or MINID, and returns the index of the last one. */
   private readThreshold(args: Arguments, at: number, strategy: 'maxlen' | 'minid'): number {
     if (this.strategy !== 'none')
       reject('ERR syntax error, MAXLEN and MINID options at the same time are not compatible');
@@ -145,8 +147,7 @@ class AddOptions {
 const options = new AddOptions();
 
 /**
- * Generates the parts of the ID that the client omitted. Returns false unless the ID is greater than the stream's last
- * ID.
+ * Generates the parts of the ID that the client omitted. Returns whether the ID is greater than the stream's last ID.
  */
 function completeId(c: CommandContext, { id, given }: AddOptions, lastId: StreamId): boolean {
   if (given === 'all') return id.compare(lastId) > 0;

@@ -61,7 +61,7 @@ const options = {
   /** The argument to compare with, for the comparison options. */
   comparedAt: 0,
   returnsOld: false,
-  /** In the form that `CommandContext.store` expects. */
+  /** The expiry, in the form that `CommandContext.store` expects. */
   expiryMs: NO_EXPIRY,
   persists: false,
 };
@@ -113,7 +113,7 @@ function expiryAt(c: CommandContext, at: number, unit: Option): number {
 
 /** Digesting a longer value would take more than about 40 ms. */
 const DIGESTED_BYTES_MAX = 16 * 1024 * 1024;
-/** Digesting takes this many times as long as counting bits. */
+/** Digesting a value takes this many times as long as counting its bits with BITCOUNT. */
 const DIGEST_COST = 4;
 const DIGEST_DIGITS = 16;
 
@@ -445,7 +445,7 @@ function putCompared({ out }: CommandContext, isEqual: boolean, versionNow: numb
 /** The growth of a command that stores the argument `offset` places after the key. */
 function storesValue(offset: number): CommandDefinition['growth'] & {} {
   return (growth, args, keyAt) => {
-    // A wrong number of keys can leave the last one without a value.
+    // If the argument count is wrong, the last key may have no value.
     if (keyAt + offset < args.count) growth.replace(keyAt, lengthOf(args, keyAt + offset));
   };
 }

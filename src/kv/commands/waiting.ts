@@ -9,7 +9,7 @@
  *
  *   int     how many elements a waiter could take now
  *   nil     the key has another type, which is an error for a new command, but is ignored by a blocked one
- *   bytes   nothing yet, and this id replaces the operand `$`
+ *   bytes   for the operand `$`: the stream's last ID, which the waiter uses instead of `$` from now on
  *   error   the reply for a blocked client whose stream or group was deleted
  */
 import type { ByteWriter } from '../../base/index.js';
@@ -27,7 +27,10 @@ import { findStream, idAt } from './stream-arguments.js';
 import { findGroup } from './stream-groups.js';
 
 const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream', 'group'];
-/** Reading removes nothing from a stream, so one entry is enough for every reader. */
+/**
+ * The count to report for a stream that has new entries. XREAD removes nothing, so one entry is enough for any number
+ * of waiting readers.
+ */
 const ALL_READERS = 2 ** 32;
 const STREAM_IS_GONE = 'UNBLOCKED the stream key no longer exists';
 const GROUP_IS_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';
@@ -41,7 +44,9 @@ export function beginReadiness(w: ByteWriter): void {
   beginCall(w, READINESS);
 }
 
-/** Encodes a blocking command with only one of its keys. `id` is the id to read after, for a stream. */
+/**
+ * Encodes a blocking command with only the key in argument `keyAt`. For a stream, `id` is the ID after which to read.
+ */
 export function encodeForKey(
   w: ByteWriter,
   command: Command,

@@ -171,8 +171,8 @@ class Lanes {
   }
 
   /**
-   * Accumulates a 64-byte stripe. Adds each word to the neighboring lane, and the product of its halves to its own
-   * lane.
+   * Accumulates a 64-byte stripe. Each 64-bit number is added to the neighboring lane. It is also XORed with the
+   * secret, and the product of the result's two halves is added to its own lane.
    */
   accumulate(b: Uint8Array, at: number, secret: Int32Array, secretWord: number): void {
     for (let lane = 0; lane < LANES; lane++) {

@@ -69,8 +69,8 @@ const DENIED = {
 /**
  * Called for each command that a script is about to run, to support MONITOR. Only some replicas call it, so it must not
  * change anything that the script can see or is charged for. Returns the number of steps that it used, which count
- * toward the next pause. `isReplicated` is true if the script runs from the log, on every replica of the shard that
- * owns the slot.
+ * toward the next pause. `isReplicated` is true if the script runs from the log, which means that every replica of the
+ * shard runs it.
  */
 export type ScriptObserver = (
   args: Arguments,
@@ -92,7 +92,7 @@ export class ShardScriptHost implements ScriptHost {
   private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
-   * its other writes count as draining too.
+   * its later writes may also exceed the memory limit by `DRAIN_OVERDRAFT_BYTES`.
    */
   private isDraining = false;
   // The command that is running.
@@ -239,8 +239,8 @@ const CLOSE_BRACE = 0x7d;
 const EVERY_KEY = Uint8Array.of(0x2a);
 
 /**
- * Returns the slot shared by all matching keys. Such a slot exists if the pattern has no wildcard, or if the prefix
- * before the first wildcard has a placement or a hash tag.
+ * Returns the slot of all keys that match the pattern, or `ANY_SLOT` if they may be in different slots. They share a
+ * slot if the pattern has no wildcard, or if the prefix before the first wildcard has a placement or a hash tag.
  */
 function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uint8Array): number {
   const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));

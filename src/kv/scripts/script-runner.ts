@@ -29,10 +29,13 @@ const START_STEPS = 300;
  * haven't cached the script compile it.
  */
 const COMPILE_STEPS_PER_BYTE = 10;
-/** Text beyond this length is charged in every request, as if it had to be compiled. */
+/** Every request is charged for the part of a script's text beyond this length, as if the script had to be compiled. */
 const FREE_TEXT_BYTES = 64 * 1024;
 const LONG_TEXT_STEPS_PER_BYTE = 2;
-/** A script shorter than this takes about as long to compile as to start. */
+/**
+ * A transaction doesn't keep a compiled script that is shorter than this, because compiling it takes only about as long
+ * as starting it.
+ */
 const KEPT_TEXT_BYTES_MIN = 256;
 const COMPILED_RULES_MAX = 32;
 
@@ -84,8 +87,8 @@ export class TransactionScripts {
   }
 
   /**
-   * A transaction keeps its compiled scripts, and is charged for their memory. Otherwise it could thrash the cache for
-   * free.
+   * A transaction keeps its compiled scripts, and is charged for their memory. Otherwise its scripts could keep
+   * evicting each other from the cache, and the repeated compiling wouldn't be charged.
    */
   compile(runner: ScriptRunner, script: Script, budget: WorkBudget): CompiledScript | string {
     if (script.text.length < KEPT_TEXT_BYTES_MIN) return runner.compile(script, budget);
@@ -129,7 +132,8 @@ export function* runEval(
   const text = readText(reader);
   // This charge limits how much new script text a request can contain.
   if (text !== null) work.charge(text.length);
-  // A shard's part of a cross-shard transaction may run again later, when the shard no longer has the script.
+  // The shard's part of a cross-shard transaction can't use stored scripts. It may run again later, when the shard no
+  // longer has the script.
   const stored = c.guard === null ? state.scripts : null;
   const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();
@@ -139,7 +143,7 @@ export function* runEval(
   c.usedKeys.needsPlacement = keyCount === 0;
   for (let i = 0; i < count; i++) {
     const start = readValue(reader);
-    // BullMQ declares an empty key in place of one that it doesn't need.
+    // Empty keys aren't checked, because BullMQ passes an empty string for a key that it doesn't need.
     if (i < keyCount && start < reader.position) c.checkKey(bytes, start, reader.position);
     if (i === 0) c.scriptKey = bytes.subarray(start, keyCount > 0 ? reader.position : start);
     work.charge(1);

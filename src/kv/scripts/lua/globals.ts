@@ -1,6 +1,6 @@
 /**
- * The global variables. They are read-only, so all scripts share them, except for `KEYS`, `ARGV` and `_G`. The table `_G`
- * is only built for the scripts that use it.
+ * The global variables. They are read-only, so all scripts share them. Only `KEYS`, `ARGV` and `_G` are created for
+ * each run, and the table `_G` is only built if the script uses it.
  */
 import { BASE_GLOBALS } from './libraries/base.js';
 import { BIT_LIBRARY } from './libraries/bit.js';

@@ -7,7 +7,10 @@ import type { Pausable, WorkBudget } from '../../work-budget.js';
 /** A script's inputs, as positions in `bytes`. */
 export interface ScriptInput {
   readonly bytes: Uint8Array;
-  /** u32 number of keys | u32 number of arguments | u32 length and bytes of each. Already validated. */
+  /**
+   * Where the keys and arguments start. They have already been validated, and their layout is `u32 number of keys | u32
+   * number of arguments | u32 length and bytes of each`.
+   */
   readonly argumentsStart: number;
   /** The seed for random numbers. It is below 2^32. */
   readonly seed: number;

@@ -94,7 +94,7 @@ export function withManyNumbers(body: (runtime: Runtime, args: LuaValue[]) => Re
       budget.charge(1);
       if (typeof value !== 'string') continue;
       const number = stringToNumber(value, budget);
-      // The wrapped function reports the error.
+      // Stop at a string that isn't a number. The wrapped function reports the error.
       if (number === undefined) break;
       args[i] = number;
       if (budget.shouldPause) yield;

@@ -11,7 +11,7 @@ import { allocateString } from './strings.js';
 const LUA_PRECISION = 14;
 /** Longer strings aren't treated as numbers. This limits the time for a conversion, which can't pause. */
 const NUMERAL_BYTES_MAX = 16 * 1024;
-/** Integers with this many digits are exact. */
+/** Integers with up to this many digits are exact in a double. */
 const EXACT_DIGITS_MAX = 15;
 
 const INTEGER_STEPS = 6;
@@ -20,7 +20,7 @@ const FORMAT_STEPS = 30;
 const PARSE_STEPS = 12;
 const POWER_STEPS = 30;
 
-/** 10^0 to 10^22: all powers of ten that are exact. */
+/** 10^0 to 10^22: all powers of ten that are exact in a double. */
 const POWERS_OF_TEN = [1];
 while (POWERS_OF_TEN.length <= 22) POWERS_OF_TEN.push(10 * (POWERS_OF_TEN.at(-1) as number));
 
@@ -107,7 +107,7 @@ function formatExponent(exponent: number): string {
 function roundTieToEven(digits: string, x: number, decimals: number): string {
   const last = digits.charCodeAt(digits.length - 1);
   if (last % 2 === 0) return digits;
-  // It's a tie if 2 x 10^decimals = x 2^(decimals + 1) 5^decimals is an odd integer.
+  // It's a tie if 2 * x * 10^decimals, which equals x * 2^(decimals + 1) * 5^decimals, is an odd integer.
   const odd = scale(x, decimals + 1);
   if (!Number.isInteger(odd) || Number.isInteger(odd / 2)) return digits;
   if (decimals < 0 && odd % scale(POWERS_OF_TEN[-decimals] ?? Infinity, decimals) !== 0) return digits;
@@ -137,7 +137,7 @@ function isSpace(code: number): boolean {
   return code === 0x20 || (code >= 0x09 && code <= 0x0d);
 }
 
-/** The value of a hexadecimal digit, or 16. */
+/** The value of a hexadecimal digit, or 16 for any other character. */
 function digitValue(code: number): number {
   if (code >= 0x30 && code <= 0x39) return code - 0x30;
   const letter = code | 0x20;

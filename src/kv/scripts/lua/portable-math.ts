@@ -114,7 +114,10 @@ function squareRoot(a: Wide): Wide {
   return normalize(root, (a.high - square - productError(root, root, square) + a.low) / (2 * root));
 }
 
-/** The later terms of every series here are so small that doubles are precise enough for them. */
+/**
+ * The number of leading terms of a series that are computed in double-double arithmetic. The later terms are so small
+ * that doubles are precise enough.
+ */
 const WIDE_TERMS = 7;
 
 /** c[0] + c[1] x + c[2] x^2 + …, where each term is smaller than the one before. */
@@ -150,7 +153,10 @@ const FIXED_BITS = 1200n;
 /** The number of those bits that matter for a `Wide`. */
 const KEPT_BITS = 240;
 
-/** atanh(1/n) if `sign` is 1, and atan(1/n) if it's -1, in fixed point. Constants are derived from these. */
+/**
+ * atanh(1/n) if `sign` is 1, and atan(1/n) if it's -1, in fixed point. The constants ln 2 and pi are derived from this
+ * function.
+ */
 function fixedInverseTangent(n: bigint, sign: bigint): bigint {
   let sum = 0n;
   for (let term = (1n << FIXED_BITS) / n, odd = 1n; term !== 0n; term /= sign * n * n, odd += 2n)
@@ -207,7 +213,7 @@ function expMinusOne(x: number): Wide {
   return twos === 0 ? reduced : subtract(times(add(ONE, reduced), powerOfTwo(twos)), ONE);
 }
 
-/** For a finite x > 0. With x = m 2^e and m near 1, ln x = e ln 2 + 2 atanh((m - 1)/(m + 1)). */
+/** The natural logarithm of a finite x > 0. With x = m 2^e and m near 1, ln x = e ln 2 + 2 atanh((m - 1)/(m + 1)). */
 function wideLog(x: number): Wide {
   let twos = binaryExponent(x);
   if (scale(x, -twos) < Math.SQRT1_2) twos--;
@@ -274,7 +280,10 @@ export function pow(x: number, y: number): number {
   return sign * scaledExp(multiply(logarithm, wide(y)), 0);
 }
 
-/** Exact up to 106 bits, so a result halfway between two doubles is rounded like a literal. */
+/**
+ * x^y for an integer y. The product is exact up to 106 bits, so a result halfway between two doubles is rounded the
+ * same way as the equivalent number literal.
+ */
 function powBySquaring(x: number, y: number): number {
   const twos = binaryExponent(x);
   let square = wide(scale(x, -twos));
@@ -310,7 +319,7 @@ interface ReducedAngle {
   readonly rest: Wide;
 }
 
-/** For a finite x >= 0. */
+/** Reduces a finite angle x >= 0. */
 function reduce(x: number): ReducedAngle {
   if (x < HUGE_ANGLE) {
     const quarters = Math.floor(x / HALF_PI.high + 0.5);

@@ -73,11 +73,12 @@ export class StringBuilder {
 }
 
 /**
- * The bytes `[start, end)`. V8 copies only a short part; a longer one shares the memory of `text`, which is already charged.
+ * The bytes `[start, end)` of `text`. Only the overhead is charged: V8 copies only short substrings, and a longer
+ * substring shares the memory of `text`, which is already charged.
  * @throws BudgetExceededError
  */
 export function substring(text: string, start: number, end: number, budget: WorkBudget): string {
-  // V8 keeps all single-byte strings in a shared table.
+  // A single-byte string needs no memory, because V8 keeps all of them in a shared table.
   if (end - start > 1) budget.allocate(STRING_OVERHEAD_BYTES);
   budget.charge(1);
   return text.slice(start, end);

@@ -36,7 +36,7 @@ export class LuaTable extends LuaObject {
    * during a traversal.
    */
   array = EMPTY;
-  /** Key, value, key, value … A removed key stays, with a nil value, until the next rebuild. */
+  /** The hash part, as alternating keys and values. A removed key stays, with a nil value, until the next rebuild. */
   private entries = EMPTY;
   /**
    * Positions up to `mask` form an open-addressing index that is at most half full. Each holds 1 + the position of a

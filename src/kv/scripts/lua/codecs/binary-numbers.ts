@@ -33,7 +33,9 @@ export function packFloat(number: number, size: 4 | 8, order: ByteOrder): string
   return take(size, order);
 }
 
-/** Only the low 8 bytes count. The caller has checked that `text` is long enough. */
+/**
+ * Reads an integer of `size` bytes, of which only the low 8 count. The caller has checked that `text` is long enough.
+ */
 export function unpackInteger(
   text: string,
   at: number,

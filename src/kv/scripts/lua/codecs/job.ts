@@ -1,4 +1,7 @@
-/** Conversions are written as jobs: small inputs finish without the cost of a generator, and large ones can pause. */
+/**
+ * Conversions are written as jobs, which do their work in small pieces. A job with a small input finishes without the
+ * cost of a generator, and a job with a large input can pause.
+ */
 import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { Results, Task } from '../values.js';
 

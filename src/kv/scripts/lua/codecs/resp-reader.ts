@@ -61,7 +61,7 @@ interface Aggregate {
   key: LuaValue;
 }
 
-/** Reads one well-formed reply in RESP2 or RESP3. It can be reused. */
+/** Reads one well-formed reply in RESP2 or RESP3. The reader can be reused for the next reply. */
 export class RespReader {
   private bytes: Uint8Array = EMPTY_BYTES;
   private at = 0;

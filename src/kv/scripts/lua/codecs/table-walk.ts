@@ -21,7 +21,7 @@ export class TableWalk {
   visited = 0;
   /** Set by `measure`. */
   keyCount = 0;
-  /** Set by `measure`: the highest key, or -1 unless all keys are positive 32-bit integers. */
+  /** Set by `measure`: the highest key if all keys are positive 32-bit integers, and -1 otherwise. */
   highestIndex = 0;
   private total = 0;
   private position = -1;

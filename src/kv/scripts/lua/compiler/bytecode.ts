@@ -61,17 +61,17 @@ export const Op = {
   forPrepare: 28,
   /** Advances the counter R[B]. If it is within the limit, copies it to R[B + 3] and jumps to A. */
   forLoop: 29,
-  /** C values starting at R[B + 3] = R[B](R[B + 1], R[B + 2]) */
+  /** Calls R[B](R[B + 1], R[B + 2]), and stores C results starting at R[B + 3]. */
   iteratorCall: 30,
   /** Unless R[B + 3] is nil, copies it to R[B + 2] and jumps to A. */
   iteratorLoop: 31,
-  /** Calls V(B) with the C values after it, and stores A results in its place. */
+  /** Calls V(B) with the C values after it, and stores A results starting at the function's register. */
   call: 32,
   /** Like `call`, but replaces the running function if V(B) is a Lua function. */
   tailCall: 33,
   /** Returns the C values starting at R[B]. */
   return: 34,
-  /** C values starting at R[A] = ... */
+  /** Stores C values of `...` starting at R[A]. */
   vararg: 35,
   /** R[A] = a closure of prototype B */
   closure: 36,
@@ -85,7 +85,10 @@ export type Op = Ops[keyof Ops];
 export const Origin = { local: 1, global: 2, upvalue: 3, field: 4, method: 5 } as const;
 const ORIGIN_NAMES = ['', 'local', 'global', 'upvalue', 'field', 'method'];
 
-/** The bits that name a register operand. `constant` is below 2^20, because the size of the source is limited. */
+/**
+ * The bits of a register operand that name its variable. `constant` is the index of the name among the constants. It is
+ * below 2^20, because the size of the source is limited.
+ */
 export function originBits(origin: number, constant: number): number {
   return (origin << 8) | (constant << 11);
 }
@@ -112,7 +115,10 @@ export interface Prototype {
   /** Whether it reads its extra arguments from the table `arg`, as in Lua 5.0. */
   readonly usesArgTable: boolean;
   readonly registerCount: number;
-  /** For each upvalue, a register of the enclosing function, or `~index` of one of that function's upvalues. */
+  /**
+   * Where each upvalue comes from: either a register of the enclosing function, or `~index` for the enclosing
+   * function's upvalue `index`.
+   */
   readonly captures: readonly number[];
 }
 
@@ -122,6 +128,6 @@ export interface Chunk {
   readonly name: string;
   readonly code: Int32Array;
   readonly constants: readonly LuaValue[];
-  /** The last one is the main function. */
+  /** The last prototype is the main function. */
   readonly prototypes: readonly Prototype[];
 }

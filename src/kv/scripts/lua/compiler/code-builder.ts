@@ -214,7 +214,10 @@ export class CodeBuilder {
     else this.emit(target.op === Op.getUpvalue ? Op.setUpvalue : Op.setGlobal, target.b, operand, 0, line);
   }
 
-  /** Copies an operand that is a local, so that assigning to the local doesn't change it. */
+  /**
+   * If the operand is a local, copies it to a new register, so that a later assignment to the local doesn't change the
+   * operand.
+   */
   snapshot(operand: number): number {
     if (operand < 0 || (operand & REGISTER_MASK) >= this.scope.localCount) return operand;
     const register = this.reserve(1);

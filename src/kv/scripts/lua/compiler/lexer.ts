@@ -71,7 +71,7 @@ export class CompileError {
 export class Name {
   /** Its index among the constants, or -1. */
   constant = -1;
-  /** The position of the innermost local variable with this name among those in scope, or -1. */
+  /** The position of the innermost variable with this name in the list of locals in scope, or -1 if there is none. */
   local = -1;
 
   constructor(

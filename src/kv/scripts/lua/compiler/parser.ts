@@ -1,6 +1,7 @@
 /**
- * Parses Lua 5.1 by recursive descent, and compiles it in the same pass. This is the only part of the engine that recurses
- * on V8's stack, and it does so only for nested constructs: lists and left-associative chains are loops.
+ * Parses Lua 5.1 by recursive descent, and compiles it in the same pass. This is the only part of the engine that
+ * recurses on V8's stack, and it does so only for nested constructs. Lists and left-associative chains are parsed in
+ * loops.
  */
 import { BudgetExceededError, WorkBudget } from '../../../work-budget.js';
 import { DEPTH_MAX, DepthCost } from '../values.js';
@@ -29,7 +30,7 @@ export interface Compilation {
 /**
  * Compiles Lua source text. This can't pause, so it has a small budget of its own.
  *
- * @param depth The current value of the depth counter.
+ * @param depth The script's current recursion depth (see `DEPTH_MAX`).
  */
 export function compile(source: string, chunkName: string, depth: number): Compilation {
   if (source.length > SCRIPT_BYTES_MAX)
@@ -103,7 +104,7 @@ class Parser {
   /** The greatest depth so far. */
   private chargedDepth = 0;
 
-  /** @param depth The current value of the depth counter. */
+  /** @param depth The script's current recursion depth (see `DEPTH_MAX`). */
   constructor(
     source: string,
     private readonly budget: WorkBudget,

@@ -62,7 +62,10 @@ function* pcall(runtime: Runtime, args: LuaValue[]): Task {
   }
 }
 
-/** The handler runs after the stack is unwound. Scripts can barely observe this without the `debug` library. */
+/**
+ * Unlike in Lua, the handler runs after the stack is unwound. Without the `debug` library, scripts can barely observe
+ * the difference.
+ */
 function* xpcall(runtime: Runtime, args: LuaValue[]): Task {
   const handler = checkAny(runtime, args, 1);
   let value: LuaValue;
@@ -255,7 +258,7 @@ function collectgarbage(runtime: Runtime, args: LuaValue[]): LuaValue {
   // Every step reports a finished cycle, so that a loop that waits for the end of a cycle terminates.
   if (option === 'step') return true;
   if (option === 'collect' || option === 'stop' || option === 'restart') return 0;
-  // Lua's default for both settings.
+  // Both options return the previous value, which is always Lua's default here.
   if (option === 'setpause' || option === 'setstepmul') return 200;
   throw runtime.argumentError(0, `invalid option '${option}'`);
 }

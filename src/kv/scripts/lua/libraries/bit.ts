@@ -66,7 +66,7 @@ function toHex(runtime: Runtime, args: LuaValue[]): string {
   return text;
 }
 
-// JavaScript's shifts use the low 5 bits of their count, as these functions must.
+// The shift functions must use only the low 5 bits of the count, which is what JavaScript's shift operators do.
 export const BIT_LIBRARY = defineLibrary({
   tobit: (runtime, args) => checkBits(runtime, args, 0),
   bnot: (runtime, args) => ~checkBits(runtime, args, 0),

@@ -31,7 +31,10 @@ export type Switch = 'off' | 'on';
 class JsonSettings {
   /** Whether an excessively sparse array becomes an object instead of an error. */
   sparseConvert: Switch = 'off';
-  /** An array is excessively sparse if its highest index is above `sparseSafe`, and above this many times its key count. */
+  /**
+   * An array is excessively sparse if its highest index is above both `sparseSafe` and `sparseRatio` times its key
+   * count.
+   */
   sparseRatio = 2;
   sparseSafe = 10;
   encodeMaxDepth = 1000;

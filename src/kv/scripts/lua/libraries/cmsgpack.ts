@@ -14,7 +14,10 @@ const VALUE_STEPS = 3;
 /** The steps charged for each byte of a number or a length. */
 const NUMBER_BYTE_STEPS = 2;
 
-/** A value's first byte. `fix` types embed a small number. For sized types, adding 1 to the code doubles the width. */
+/**
+ * A value's first byte. The `fix` types embed a small number in that byte. For a type whose name ends in a bit width,
+ * the next code is the same type with twice the width.
+ */
 const Type = {
   fixMap: 0x80,
   fixArray: 0x90,

@@ -81,8 +81,8 @@ const HALF_STATE = 0x100_0000;
 const INT32_MAX = 0x7fff_ffff;
 
 /**
- * POSIX's `lrand48`, so that `math.randomseed` gives the same sequence as in Redis: the 48-bit state is multiplied by
- * 0x5deece66d and increased by 11. It's kept in halves, whose products are exact.
+ * POSIX's `lrand48`, so that `math.randomseed` gives the same sequence as in Redis. Each step multiplies the 48-bit
+ * state by 0x5deece66d and adds 11. The state is kept in two 24-bit halves, so that the products are exact.
  */
 class RandomNumbers {
   private high = 0;

@@ -84,7 +84,10 @@ class CommandBuffers implements Arguments {
   }
 }
 
-/** A command owns its buffers until it is done, so scripts that are paused at the same time never share them. */
+/**
+ * Buffers that the next command can reuse. A command owns its buffers until it is done, so scripts that are paused at
+ * the same time never share them.
+ */
 let spareBuffers: CommandBuffers | null = null;
 
 /** One command: it encodes the arguments, hands them to the host, and converts the reply. */
@@ -292,7 +295,7 @@ function setRepl(runtime: Runtime, args: LuaValue[]): Results {
   return NO_RESULTS;
 }
 
-/** Only validates its arguments. Otherwise every replica and every replay would log the message again. */
+/** Only validates its arguments. If it logged the message, every replica would log it, and again on every replay. */
 function log(runtime: Runtime, args: LuaValue[]): Results {
   if (args.length < 2) fail(runtime, 'redis.log() requires two arguments or more.');
   const level = toInteger(runtime, args[0]) ?? fail(runtime, 'First argument must be a number (log level).');

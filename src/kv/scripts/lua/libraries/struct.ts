@@ -89,7 +89,8 @@ abstract class FormatJob implements FunctionJob {
         return this.field(size === 0 ? 'counted' : 'chars', size);
       }
       default:
-        // A setting takes no space, but `unpack` fails if it is past the end of the data.
+        // An option that only changes a setting takes no space. The empty field makes `unpack` fail if the position is
+        // past the end of the data.
         this.field('padding', 0);
         return this.readSetting(option);
     }
@@ -145,7 +146,7 @@ class SizeJob extends FormatJob {
     this.position += size;
   }
 
-  /** As in Redis, only `size` skips unknown letters and digits. */
+  /** As in Redis, only `struct.size` skips unknown letters and digits. */
   protected override ignores(option: string): boolean {
     return /[a-z0-9]/i.test(option);
   }
@@ -212,7 +213,7 @@ class UnpackJob extends FormatJob {
     else values.push(unpackInteger(text, at, size, order, type === 'signed'));
   }
 
-  /** The size of `c0` is the previous value, which is then not returned. */
+  /** A `c0` field takes its size from the previously unpacked value, which is then removed from the results. */
   private takeCount(): number {
     const previous = this.values.pop();
     const count = typeof previous === 'string' ? stringToNumber(previous, this.runtime.budget) : previous;

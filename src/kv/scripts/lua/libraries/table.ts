@@ -100,7 +100,7 @@ function* insertSlowly(
 ): Task {
   budget.charge(TASK_STEPS);
   yield* shiftSlowly(table.array, length - 1, length - Math.max(position, 1), -1, budget);
-  // Lua also moves the keys below 1.
+  // If the position is below 1, Lua also shifts the keys between that position and 1.
   for (let key = Math.min(length, 1); key > position; key--) {
     budget.charge(4);
     table.put(key, table.get(key - 1, budget), budget);

@@ -10,7 +10,7 @@ import { DepthCost, type LuaValue, type Runtime, type Task } from '../values.js'
 
 /** Limits the work of matching one character set, which can't pause. The limit doesn't apply to plain text searches. */
 export const PATTERN_BYTES_MAX = 256 * 1024;
-/** The same limit as in Lua. It also lets one integer hold a bit for each capture. */
+/** The maximum number of captures, as in Lua. The limit also lets one integer hold a bit for each capture. */
 const CAPTURES_MAX = 32;
 /**
  * The number of steps after which `advance` returns. It is fixed, so that nothing depends on where a request's time
@@ -61,7 +61,7 @@ export class Matcher {
   private isFinished = false;
   /** The position in the pattern. */
   private item = 0;
-  /** The number of bytes after `position` that the current item has consumed, if it was interrupted. */
+  /** If the current item is only partly matched: the number of bytes after `position` that it has consumed so far. */
   private progress = 0;
   /** The number of unclosed delimiters in those bytes, for `%b`. */
   private nesting = 0;
@@ -69,7 +69,10 @@ export class Matcher {
   private choice: Choice | null = null;
   /** Levels that this search has added to the depth counter, which also bounds the stack's memory. */
   private depth = 0;
-  /** Start, end, start, end … A pattern has no alternatives, so backtracking never needs to restore these. */
+  /**
+   * The start and the end of each capture, alternating. Lua patterns have no alternation, so backtracking never needs
+   * to restore these.
+   */
   private readonly captures: number[] = [];
   private captureCount = 0;
   /** One bit for each capture whose `)` hasn't been reached. */
@@ -94,7 +97,10 @@ export class Matcher {
     this.isAnchored = syntax === 'pattern' && pattern !== '' && pattern.charCodeAt(0) === CARET;
   }
 
-  /** Starts a search at `start`, which is at most the subject's length. If it returns false, call `finish`. */
+  /**
+   * Starts a search at `start`, which is at most the subject's length. Returns whether the search is finished. If it
+   * isn't, call `finish`.
+   */
   search(start: number): boolean {
     this.isFinished = this.isFound = false;
     this.attemptAt(start);
@@ -153,7 +159,10 @@ export class Matcher {
     this.depth = 0;
   }
 
-  /** Tries the next place that has the text's first byte. `indexOf` is known to be linear only for a single byte. */
+  /**
+   * Tries the next position that has the text's first byte. It doesn't pass the whole text to `indexOf`, which is only
+   * known to take linear time when it searches for a single byte.
+   */
   private tryPlainText(): void {
     const { subject, pattern, budget } = this;
     if (pattern === '') return this.end(true);
@@ -166,7 +175,7 @@ export class Matcher {
     this.end(true);
   }
 
-  /** The text must fit into the subject. */
+  /** Whether the subject has `text` at `position`. The text must not extend past the end of the subject. */
   private hasTextAt(position: number, text: string): boolean {
     const prefix = Math.min(text.length, PREFIX_BYTES);
     let same = 0;
@@ -289,7 +298,7 @@ export class Matcher {
     );
   }
 
-  /** An item for one byte, with or without a suffix that repeats it. */
+  /** Matches a single-byte item, with or without a suffix that repeats it. */
   private matchRepetition(): boolean {
     const { item, position, subject } = this;
     const suffix = this.checkItemEnd(item);
@@ -299,7 +308,7 @@ export class Matcher {
       return this.choose(suffix, position, position + (this.matchesAt(item, suffix, position) ? 1 : 0));
     if (kind !== STAR && this.progress === 0) {
       if (!this.matchesAt(item, suffix, position)) {
-        // No attempt can succeed until the first item matches.
+        // No attempt can succeed until the pattern's first item matches, so skip the start positions where it doesn't.
         if (item === 0 && position < subject.length) this.start = this.skip(suffix, position + 1, false) - 1;
         return false;
       }
@@ -328,7 +337,10 @@ export class Matcher {
     );
   }
 
-  /** Skips the bytes that the current item matches, or those that it doesn't. Stops early after `ADVANCE_STEPS`. */
+  /**
+   * Skips the bytes that the current item matches or, if `isMatching` is false, the bytes that it doesn't match. Stops
+   * early after `ADVANCE_STEPS`.
+   */
   private skip(end: number, from: number, isMatching: boolean): number {
     const { subject, pattern, item } = this;
     const steps = stepsPerByte(item, end);
@@ -393,7 +405,7 @@ const DOT = 0x2e;
 const DASH = 0x2d;
 const CLOSE_BRACKET = 0x5d;
 
-/** Pairs of first and last bytes, as in the "C" locale. */
+/** The byte ranges of each class in the "C" locale. Each pair of characters is a range's first and last byte. */
 const CLASS_RANGES = {
   a: 'AZaz',
   c: '\x00\x1f\x7f\x7f',

@@ -1,6 +1,6 @@
 /**
- * Lua's `string` library. It is not in ../libraries/ because the virtual machine needs it: it is the metatable of
- * strings.
+ * Lua's `string` library. It is not in ../libraries/ because the virtual machine needs it: the metatable of strings
+ * uses it as `__index`.
  */
 import type { WorkBudget } from '../../../work-budget.js';
 import { checkInteger, checkString, defineLibrary, RESULTS_MAX, withManyNumbers } from '../library.js';
@@ -128,7 +128,7 @@ function* gsub(runtime: Runtime, args: LuaValue[]): Task {
       if (replacement instanceof LuaTable) value = yield* runtime.index(replacement, matcher.capture(0));
       else value = (yield new Call(replacement, matcher.addCaptures([])))[0];
     }
-    // nil and false keep the match.
+    // If the replacement is nil or false, the matched text stays unchanged.
     if (isTruthy(value)) {
       if (matcher.start > copied) out.add(subject.slice(copied, matcher.start));
       copied = matcher.position;

@@ -110,7 +110,8 @@ export class Interpreter {
     const { error, isUnwinding, isTaskPaused } = this;
     this.isUnwinding = this.isTaskPaused = false;
     if (!isTaskPaused) machine.budget.charge(TASK_STEPS);
-    // If the task throws, it has ended, and unwinding has to pass its frame.
+    // Detach the task while it runs. If it throws, it has finished, and unwinding must pop its frame instead of
+    // resuming it.
     frame.task = null;
     let step: IteratorResult<Call | undefined, Results>;
     if (isUnwinding) step = task.throw(error);
@@ -167,7 +168,7 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
   const { base } = frame;
   let { pc } = frame;
 
-  // A slice also ends when the budget is exceeded, so the caller can check for that.
+  // The slice also ends when the budget is exceeded. The caller then detects that and throws.
   while (budget.stepsLeft >= budget.sliceEnd) {
     budget.stepsLeft--;
     const op = (code[pc] as number) & OP_MASK;

@@ -78,9 +78,10 @@ export class Frame {
 
   /**
    * @param base The slot of register 0. A task makes its calls there.
-   * @param resultSlot Where its `resultCount` results go.
+   * @param resultSlot Where the call's `resultCount` results go.
    * @param callerDepth The thread's depth before the call.
-   * @param canYield False in and below a metamethod, an iterator, or a function that library code has called.
+   * @param canYield False in a metamethod, an iterator, or a function that library code has called. It is also false in
+   *   every function that they call.
    */
   constructor(
     readonly caller: Frame | null,
@@ -147,7 +148,7 @@ const FRAME_BYTES = 128;
 const CLOSURE_BYTES = 128;
 const UPVALUE_BYTES = 72;
 const POINTER_BYTES = 8;
-/** Includes the task of a pending `coroutine.yield`. */
+/** The memory of a thread, including the task of a pending `coroutine.yield`. */
 const THREAD_BYTES = 768;
 
 const CALL_STEPS = 3;
@@ -353,9 +354,9 @@ export class Machine implements OperatorRuntime {
   // Calls.
 
   /**
-   * Calls the value in `slot` with the `count` values after it. Afterwards either there is a new frame, or the results are
-   * already in place.
-   * @param isNested True unless this is a call in the source text, or the body of a thread.
+   * Calls the value in `slot` with the `count` values after it. Afterwards either there is a new frame, or the results
+   * are already in place.
+   * @param isNested False for a call that is written in the source text, and for the body of a thread. Otherwise true.
    */
   call(
     slot: number,

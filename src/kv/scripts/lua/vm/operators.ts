@@ -26,7 +26,9 @@ import {
 
 export interface OperatorRuntime extends Runtime {
   variableName(operand: number): VariableName | undefined;
-  /** At level 0 the error has no position if a library function applies the operator. */
+  /**
+   * See `Machine.raise`. With level 0, the message gets no source position if a library function applied the operator.
+   */
   raise(level: number, value: LuaValue): LuaError;
 }
 
@@ -191,7 +193,8 @@ export function concat(
     throw isText(a)
       ? operandError(runtime, 'concatenate', b, bOperand)
       : operandError(runtime, 'concatenate', a, aOperand);
-  // The metamethod may keep a reference to a `concatTail` result that hasn't been charged yet.
+  // `b` may be a `concatTail` result, whose bytes haven't been charged yet. The metamethod may keep it, so charge them
+  // now.
   if (typeof b === 'string') allocateString(budget, b.length);
   return call;
 }
