@@ -1,6 +1,6 @@
 /**
- * Composition root of the SDK, the package's entry `quorate/client`: the client with the real clock, timers and
- * gRPC. It imports nothing of the server, directly or indirectly (test/unit/client/import-graph.test.ts).
+ * The composition root of the SDK, and the package's `quorate/client` entry point. It creates the client with the real
+ * clock, timers and gRPC. It imports no server code, directly or indirectly (test/unit/client/import-graph.test.ts).
  */
 import { connectWith, optionsOfUrl } from './client/index.js';
 import type { CacheClient, ConnectOptions } from './client/index.js';
@@ -112,11 +112,12 @@ export type {
 /**
  * Connects to a cluster, and resolves once the client has the shard map.
  *
- * A URL has the form `quorate://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]...][?PARAMETERS]`. Use `quorates://` for TLS. The default
- * port is 7600, and the parameters are `name`, `token`, `deadline`, `ca`, `cert` and `key`. Options override the URL.
+ * A URL has the form `quorate://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]...][?PARAMETERS]`. Use `quorates://` for TLS.
+ * The default port is 7600, and the parameters are `name`, `token`, `deadline`, `ca`, `cert` and `key`. Options
+ * override the URL.
  *
- * Rejects with a `QuorateError`: INVALID_ARGUMENT for an invalid URL or option, UNAUTHENTICATED if the login is rejected, or
- * UNAVAILABLE if no endpoint responds by the deadline (default 5 s).
+ * Rejects with a `QuorateError`: INVALID_ARGUMENT for an invalid URL or option, UNAUTHENTICATED if the login is
+ * rejected, or UNAVAILABLE if no endpoint responds by the deadline (default 5 s).
  */
 export function connect(url: string, options?: Omit<ConnectOptions, 'endpoints'>): Promise<CacheClient>;
 export function connect(options: ConnectOptions): Promise<CacheClient>;

@@ -38,7 +38,7 @@ const SHARING_MAX = 10_000;
 const NO_PROOF: Proof = { kind: 'none', value: '' };
 
 export interface Credentials {
-  /** With a token, `default` means whichever user owns the token. */
+  /** The user name. If the secret is a token, `default` stands for whichever user owns the token. */
   readonly user: string;
   /** A password or a token. */
   readonly secret: Uint8Array;
@@ -107,7 +107,7 @@ export class AccessControl {
    * connections at once.
    */
   private readonly sharing = new Map<string, WaitingLogin[]>();
-  /** The earliest expiry time among the tokens of open logins. */
+  /** The earliest expiry time among the tokens of open logins, or Infinity if no login uses a token. */
   private nextExpiryMs = Infinity;
 
   constructor(

@@ -23,7 +23,7 @@ export const ACTIONS = {
   manage: administrative('quorate|manage'),
   /** Recovers a shard, which may lose writes. */
   recover: administrative('quorate|recover'),
-  /** Reveals the user and address of the client that deleted any key. */
+  /** Reveals, for any key, the user and address of the client that deleted it. */
   traceKey: administrative('quorate|trace'),
   /** Reads all keys and all password hashes. */
   backup: administrative('quorate|backup'),

@@ -16,7 +16,7 @@ const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
 const WAITING_MAX = 20_000;
 const WAITING_OF_HOST_MAX = 256;
-/** Once a host has this many failures, its queue is limited to the same number of attempts. */
+/** Once a host has failed this many logins, no more than this many of its attempts can wait in its queue. */
 const FAILURES_TOLERATED = 4;
 
 export interface Attempt {

@@ -17,7 +17,7 @@ export class RecentDeletions {
   private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
   private readonly isOfAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
   private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
-  // Stores existing strings rather than the login, which would keep its whole connection in memory.
+  // These arrays hold strings that already exist. Holding the login instead would keep its whole connection in memory.
   private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
   private readonly users = this.commands.slice();
   private readonly addresses = this.commands.slice();

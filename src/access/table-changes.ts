@@ -30,7 +30,9 @@ import {
 const NAME = /^[\w.@+-]{1,64}$/;
 const SALT_BYTES = 16;
 const TOKEN_BYTES = 32;
-/** A change must fit into a line of the audit trail. */
+/**
+ * The maximum total length of one change's rules, in characters. The change must fit into a line of the audit trail.
+ */
 const RULES_LENGTH_MAX = ADMIN_DETAILS_LENGTH_MAX / 2;
 const TOKEN_LIFETIME_MS_MAX = 3650 * 86_400_000;
 
@@ -185,7 +187,7 @@ function tokensAfter(change: UserChange, { user, token }: Prepared, deps: Change
   return [...valid, { name, hash: deps.passwords.sha256(encodeUtf8(token)), expiresMs: nowMs + lifetimeMs }];
 }
 
-/** Tokens don't count, since they expire. */
+/** Whether some user can log in and manage users. Logging in with a token doesn't count, because tokens expire. */
 function hasAdministrator(table: UserTable): boolean {
   return usersOf(table).some((user) => {
     const canLogIn = user.acceptsAnyPassword || user.passwordHashes.length + user.subjects.length > 0;

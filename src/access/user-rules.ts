@@ -44,7 +44,7 @@ export function withRule(
   const keyword = word.toLowerCase();
   if (keyword === 'resetkeys') return rules.filter((rule) => !isKeyRule(rule));
   if (keyword === 'resetchannels') return rules.filter((rule) => !isChannelRule(rule));
-  // Valkey lists this for every user. In Quorate, every user can use all databases.
+  // Valkey lists `alldbs` for every user. It changes nothing here, because every Quorate user can use all databases.
   if (keyword === 'alldbs') return rules;
   if (keyword === 'resetdbs' || keyword.startsWith('db='))
     throw new RuleError('Restricting a user to some databases is not supported');
@@ -94,7 +94,7 @@ const KEYWORDS = new Map<string, Partial<User>>([
   ['clearselectors', { selectors: [] }],
   ['resetroles', { roles: [] }],
   ['resetsubjects', { subjects: [] }],
-  // RESTORE payloads are always checked.
+  // These two change nothing, because RESTORE payloads are always checked.
   ['sanitize-payload', {}],
   ['skip-sanitize-payload', {}],
 ]);
@@ -102,7 +102,7 @@ const KEYWORDS = new Map<string, Partial<User>>([
 export interface RuleContext {
   readonly table: UserTable;
   readonly isRedisName: IsRedisName;
-  /** The stored hash for each word that names a password, unless the word is malformed. */
+  /** Maps each password word (see `isPasswordWord`) to the hash to store. Malformed words have no entry. */
   readonly hashes: ReadonlyMap<string, string>;
 }
 
@@ -128,7 +128,7 @@ export function hideSecret(word: string): string {
   return word.replace(/(^|[ (])([><#!]).*/s, '$1$2(redacted)');
 }
 
-/** A selector can arrive as several words, such as `(+get` and `~a:*)`. */
+/** Joins the words of each selector into one. A selector can arrive as several words, such as `(+get` and `~a:*)`. */
 export function joinSelectors(words: readonly string[]): string[] {
   const joined: string[] = [];
   for (const word of words) {

@@ -81,7 +81,7 @@ export interface NodePorts {
 
   /** Backups, restores, exports and imports for the HTTP API. Absent in an embedded node. */
   readonly loadJobAdapters?: NonNullable<HttpApiDeps['loadJobAdapters']>;
-  /** With `--processes`, whether one of the server's other processes has yet to become ready. */
+  /** With `--processes`, whether any of the server's other processes isn't ready yet. */
   readonly isServerStarting?: () => boolean;
   /** Absent in an embedded node. */
   readonly diagnostics?: Diagnostics | undefined;
@@ -104,10 +104,11 @@ export interface ReplicaStatus {
   readonly hash: string;
   readonly suspect: string | null;
   /**
-   * The number of prepared parts and commit records. Absent if the replica has never been in a cross-shard transaction.
+   * For cross-shard transactions: the number of parts that are prepared in this shard, and the number of its commit
+   * records. Absent if the replica has never been in such a transaction.
    */
   readonly transactions?: { readonly prepared: number; readonly commits: number } | undefined;
-  /** Absent unless apply threw. */
+  /** Why the replica halted. Absent unless its state machine threw while applying an entry. */
   readonly halt?: HaltReport | undefined;
   /** The boot ids of the power losses after which the replica resumed (replicas/power-loss.ts). */
   readonly resumedAfter?: readonly string[];
@@ -129,7 +130,7 @@ export interface ReplicaStatus {
 }
 
 export interface NodeStatus {
-  /** 0 and '' until the node is a member of a cluster. */
+  /** `nodeId` is 0 and `clusterId` is '' until the node is a member of a cluster. */
   readonly nodeId: NodeId;
   readonly clusterId: string;
   readonly ready: boolean;

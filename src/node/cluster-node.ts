@@ -110,7 +110,7 @@ export interface ClusterNodeOptions {
   readonly createKv: typeof createKv;
   /** Runs the scripts of all replicas of this node. */
   readonly scripts: ScriptRunner;
-  /** The runner's cache, which the Redis server fills when it validates a script. */
+  /** The script runner's cache of compiled scripts. The Redis server adds to it when it validates a script. */
   readonly compiledScripts: CompiledScripts;
   /** The cluster versions that this build supports. */
   readonly versions: VersionRange;
@@ -573,7 +573,7 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        // A leader change would make a hand-over restart its copy.
+        // A shard in a hand-over has no preferred leader, because a leader change would restart the copy.
         preferredLeader: (group) =>
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
@@ -786,7 +786,10 @@ export class ClusterNode {
     });
   }
 
-  /** Called when the cluster has forgotten this node. Returns false if a local replica may still be needed. */
+  /**
+   * Called when the cluster has forgotten this node. Gives up the membership and exits. Returns false instead if a
+   * local replica may still be needed.
+   */
   private rejoinAsNewNode(): boolean {
     const { nodeId, store, ports } = this.options;
     const message = `the cluster has forgotten node ${nodeId}, which held no data; restart it to join as a new node`;

@@ -74,7 +74,7 @@ import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitializedNode } from './start/bootstrap.js';
 
-/** This is more calls than people and tools would make while the data directory is being opened. */
+/** Maximum number of calls that can wait while the data directory is being opened. People and tools make far fewer. */
 const EARLY_CALLS_MAX = 1000;
 
 export function createNode(ports: NodePorts, settings: NodeSettings, options: CreateNodeOptions = {}): Node {
@@ -458,8 +458,11 @@ class QuorateNode implements Node {
   }
 
   /**
-   * Stores the membership and the node's first replicas in one batch, so that a member always has them. The node sends
-   * nothing as a member until the watermark covers that batch, so that the next start would detect the batch's loss.
+   * Makes this node a member. The membership and the node's first replicas are stored in one batch, so that a member
+   * always has its replicas.
+   *
+   * The node sends nothing as a member until the log's watermark (the number of the last durable batch) covers that
+   * batch. If the batch is lost after that, the next start detects the loss.
    */
   private become({ clusterId, nodeId, state }: Membership, then: () => void): void {
     const store = this.store;

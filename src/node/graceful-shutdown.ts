@@ -1,6 +1,6 @@
 /**
- * Shuts a node down without causing client errors (docs/decisions/0019-graceful-shutdown.md), and tracks which other nodes
- * are shutting down.
+ * Shuts a node down without causing client errors (docs/decisions/0019-graceful-shutdown.md), and tracks which other
+ * nodes are shutting down.
  *
  *   1. Notify all nodes, so that none of them transfers leadership to this node.
  *   2. Transfer leadership of all groups.
@@ -30,14 +30,17 @@ const HAND_OVER_MS_MAX = 5000;
 const BUSY_MS_MAX = 1000;
 /** Shutdown doesn't wait longer than this for checkpoints, because the log already has all the data. */
 const CHECKPOINTS_MS_MAX = 1000;
-/** The time limit when all other nodes are stopping too. Without a quorum, commands can't complete anyway. */
+/** The time limit when all other nodes are down or stopping too. Without a quorum, commands can't complete anyway. */
 const ALONE_MS_MAX = 500;
 /** Time between checks of whether the other nodes have a quorum without this node. */
 const QUORUM_CHECK_MS = 250;
-/** The wait for a quorum reserves this much of the timeout for the later steps, but no more than half of it. */
+/**
+ * The wait for a quorum ends early enough to leave this much time for the later steps, or half of the timeout if that
+ * is less.
+ */
 const LATER_STEPS_MS = 5000;
 
-/** How long to wait for shards to settle pops and put undelivered elements back. */
+/** How long to wait until shards have settled pending pops, which includes putting undelivered elements back. */
 const POPS_MS_MAX = 2000;
 
 export interface GracefulShutdownDeps {
@@ -79,9 +82,9 @@ export class GracefulShutdown {
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
   private waitsForQuorum: boolean;
-  /** The result of the latest check; null until there is one. */
+  /** The result of the latest quorum check, or null before the first result. */
   private risks: StopRisks | null = null;
-  /** Infinity while a check is in progress. */
+  /** When the next quorum check is due. Infinity while a check is in progress. */
   private nextCheckMs: MonoMs = 0;
   private hasWarned = false;
 
@@ -90,7 +93,7 @@ export class GracefulShutdown {
     this.waitsForQuorum = deps.waitForQuorum;
   }
 
-  /** The cluster is lost, so there is no quorum left to protect. */
+  /** Called when the cluster is lost. There is then no quorum left to protect. */
   skipQuorumWait(): void {
     this.waitsForQuorum = false;
   }
@@ -201,7 +204,10 @@ export class GracefulShutdown {
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);
   }
 
-  /** Whether to keep waiting. Waiting doesn't help if this node is needed only because there are too few replicas. */
+  /**
+   * Whether to keep waiting because some group needs this node for its quorum. Groups that have too few replicas to
+   * ever spare one don't count, because waiting wouldn't help them.
+   */
   private holdsLastQuorum(nowMs: MonoMs): boolean {
     const { nodeId, timeoutMs, clock, logger, unheard, view } = this.deps;
     const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;

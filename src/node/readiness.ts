@@ -34,7 +34,7 @@ import { servingGroups, type ServedGroups } from './cluster/served-groups.js';
  */
 const STARTUP_GRACE_MS = 10_000;
 const NAMES_MAX = 16;
-/** Far longer than a write takes on any working disk. */
+/** A log write that takes this long fails the liveness check. This is far longer than on any working disk. */
 const LOG_WRITE_MS_MAX = 120_000;
 
 /** The reason that is reported when this process is ready but the server's other processes aren't. */
@@ -161,7 +161,10 @@ export interface CatchUpDeps {
 export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */
   private readonly targets = new Map<GroupId, LogIndex>();
-  /** Groups in which this node has been a voter since it started. A corrupt voter comes back as a learner first. */
+  /**
+   * Groups in which this node has been a voter at some point since it started. They stay in the set, because a corrupt
+   * voter is rebuilt as a learner first.
+   */
   private readonly voting = new Set<GroupId>();
   private isAsking = false;
   private isOver = false;
@@ -169,8 +172,8 @@ export class CatchUp {
   constructor(private readonly deps: CatchUpDeps) {}
 
   /**
-   * Queries the leaders for their commit indexes. A heartbeat's commit index is capped at what the follower is known to
-   * have.
+   * Queries the leaders for their commit indexes. Heartbeats can't provide those, because a heartbeat's commit index is
+   * capped at what the follower is known to have.
    */
   poll(): void {
     if (this.isAsking) return;
@@ -220,7 +223,8 @@ export class CatchUp {
   }
 
   /**
-   * An in-memory node has no record of its previous run, and its address may have changed, so any absent node counts.
+   * Whether this node may be the replacement for that node. An in-memory node has no record of its previous run, and
+   * its address may have changed, so it may have replaced any absent node.
    */
   private mayHaveReplaced({ id }: MetaNode): boolean {
     const { nodeId, view, liveness } = this.deps;

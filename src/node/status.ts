@@ -21,7 +21,7 @@ const WAITING_STATUS: NodeStatus = {
   secretProblems: [],
 };
 
-/** An in-memory server doesn't need `init`. */
+/** The status of a node that isn't a member yet. An in-memory server doesn't need `init`, so its message differs. */
 export function waitingStatus({ storage }: NodeSettings): NodeStatus {
   const missing = [
     'not a member of a cluster yet: waiting to join one, or to create one once all --join servers are up and waiting',

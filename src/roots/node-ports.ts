@@ -44,7 +44,10 @@ import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '..
  * without it.
  */
 const CLOSE_MS_MAX = 5_000;
-/** Keeps a low `limits.outputBytesMax` from making concurrent metrics responses abort each other. */
+/**
+ * The minimum budget for unsent HTTP responses. Without it, a low `limits.outputBytesMax` could make concurrent metrics
+ * responses abort each other.
+ */
 const HTTP_UNSENT_BYTES_MIN = 32 * 1024 * 1024;
 
 /** The dependencies that differ with the process that the node runs in. */
@@ -55,7 +58,9 @@ export interface NodePortsDeps extends Pick<
   readonly tls: NodeTls;
   /** Absent in an embedded node. */
   readonly requestLog?: RequestLog;
-  /** Provides the OpenTelemetry variables and possibly the join token, which is then deleted from it. */
+  /**
+   * The environment with the OpenTelemetry variables and possibly the join token. The token is deleted once it is read.
+   */
   readonly environment: Record<string, string | undefined>;
   /** Called for each connection that a listener accepts. Returns false if it has closed the connection. */
   readonly admit?: (socket: Socket) => boolean;
@@ -65,7 +70,10 @@ export interface RealNodePorts extends NodePorts {
   readonly controlClient: ClosableControlClient;
 }
 
-/** Replaces `auto` with a number. `servers` share the machine, and this server's `processes` share `memory.max`. */
+/**
+ * Replaces `memory.max: auto` with a number. `servers` is the number of servers that share the machine, and `processes`
+ * is the number of this server's processes, which share its `memory.max`.
+ */
 export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
   const max = processes * defaultMemoryMax(settings.storage, machineMemoryBytes() / servers / processes);

@@ -12,7 +12,7 @@ import {
 import { readClientName, readLoginOptions, readTlsOptions } from '../client/index.js';
 import type { ClientPorts, ConnectOptions } from '../client/index.js';
 
-/** Rejects with INVALID_ARGUMENT. */
+/** Creates the ports. Rejects with INVALID_ARGUMENT if an option is invalid. */
 export async function createSdkPorts(options: ConnectOptions): Promise<ClientPorts> {
   const tls = readTlsOptions(options?.tls);
   return {

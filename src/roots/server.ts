@@ -61,7 +61,10 @@ import {
 } from './node-ports.js';
 import { processesOf, runSupervisor } from './supervisor.js';
 
-/** How often a supervised node reports its readiness, once it is ready and while it is starting. */
+/**
+ * How often a supervised node reports its readiness. The first interval applies once it is ready, the second while it
+ * is starting.
+ */
 const REPORT_READY_MS = 1_000;
 const REPORT_STARTING_MS = 100;
 
@@ -83,7 +86,10 @@ export async function runServer(request: ServerRequest): Promise<number> {
   return runLoaded(read.loaded, request.watchParent);
 }
 
-/** Either the supervisor and its orders for this process, or whether to watch the parent process. */
+/**
+ * For a supervised process, the channel to its supervisor and its order. For any other process, whether to watch the
+ * parent process.
+ */
 type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
 
 async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {

@@ -39,8 +39,8 @@ import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 /** A process normally exits on its own within its time limit. A hung process is killed this much later. */
 const KILL_AFTER_MS = 2_000;
 /**
- * The internal token can be long-lived, because only this server's processes know it and it disappears with the
- * supervisor.
+ * The lifetime of the join token that the supervisor generates. It can be long, because only this server's processes
+ * know the token, and it disappears with the supervisor.
  */
 const OWN_TOKEN_MS = 10 * 365 * 86_400_000;
 
@@ -135,7 +135,10 @@ export async function runSupervisor(
   });
 }
 
-/** Needed because the supervisor writes to the data directory before any node has checked its format. */
+/**
+ * Checks the data directory's format. The supervisor must do this itself, because it writes to the directory before any
+ * node has checked it.
+ */
 function requireKnownFormat(folder: string): Promise<void> {
   return new Promise((resolve, reject) =>
     checkFormat(nodeFiles, folder, KNOWN_VERSIONS, (error) => (error === null ? resolve() : reject(error))),
@@ -143,8 +146,9 @@ function requireKnownFormat(folder: string): Promise<void> {
 }
 
 /**
- * A standalone server that other machines can reach without TLS needs no join token, but its processes need one to join
- * each other.
+ * Generates a join token for this server's own processes, if they need one. That is the case for a `--single` server
+ * that other machines can reach without TLS. Its operator has no reason to pass a token, but its processes can't join
+ * each other without one.
  */
 function ownTokenFor(settings: NodeSettings): NodeJS.ProcessEnv {
   const isGiven = settings.joinTokenFile !== '' || Boolean(process.env[JOIN_TOKEN_VARIABLE]);

@@ -111,7 +111,7 @@ export function exposedListeners(
 interface ListeningAddress {
   readonly name: ListenerName;
   readonly address: string;
-  /** If empty, it is derived from `advertiseHost`. */
+  /** The address that the listener advertises. If empty, it is derived from `advertiseHost`. */
   readonly advertise: string;
   readonly tls: ListenerTls | null;
 }

@@ -50,8 +50,8 @@ export interface ClusterSettings {
   /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;
   /**
-   * Whether leaders and replicas are moved to balance load, and the key operations per second that the busiest node
-   * must reach before they are.
+   * `balancesLoad` is whether leaders and replicas are moved to balance load. They are moved only once the busiest node
+   * reaches `loadMin` key operations per second.
    */
   readonly balancesLoad: boolean;
   readonly loadMin: number;
@@ -94,7 +94,8 @@ export interface ClusterSettings {
   /** Null if clients can write. */
   readonly readOnly: ReadOnlySetting | null;
   /**
-   * The time up to which a read-only cluster's writer has copied its source, in ms since the epoch. 0 if there is none.
+   * For a cluster that follows another one: the time up to which it has copied its source, in ms since the epoch. 0 if
+   * there is no such time.
    */
   readonly copiedUpToMs: number;
 }

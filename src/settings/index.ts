@@ -1,4 +1,4 @@
-/** Level 1: node settings and cluster settings. */
+/** Level 1 (see docs/architecture.md): node settings and cluster settings. */
 export * from './schema.js';
 export {
   addressSchema,

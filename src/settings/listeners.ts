@@ -86,12 +86,12 @@ export interface RespListener {
   readonly address: string;
   readonly routing: RespRouting;
   /**
-   * With `fast`, each shard runs its part of a command or transaction independently. If absent, they are atomic across
-   * shards.
+   * With `fast`, each shard runs its part of a command or transaction independently. If this is absent, commands and
+   * transactions are atomic across shards.
    */
   readonly transactions?: 'fast';
   /**
-   * The HOST:PORT that clients and other nodes use to reach it. If empty, it is derived from `address` and
+   * The HOST:PORT that clients and other nodes use to reach this listener. If empty, it is derived from `address` and
    * `advertiseHost`.
    */
   readonly advertise: string;

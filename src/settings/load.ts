@@ -363,7 +363,10 @@ function checkCombinations(settings: NodeSettings): string[] {
   return problems;
 }
 
-/** Limits above the default are allowed, but each value is applied in a single turn of the event loop. */
+/**
+ * Warns if `limits.valueBytesMax` is above its default. Each value is applied in a single turn of the event loop, so a
+ * large value delays everything else.
+ */
 function warnAboutLargeValues({ limits }: NodeSettings): string[] {
   const usual = nodeSettingsSchema.parse({}).limits.valueBytesMax;
   if (limits.valueBytesMax <= usual) return [];

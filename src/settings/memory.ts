@@ -12,7 +12,10 @@ import type { NodeSettings } from './schema.js';
 const MIB = 1024 * 1024;
 
 const FIXED_BYTES = 64 * MIB;
-/** The fraction of `memory.max` that is divided up here. It is less than half of the additional 15%. */
+/**
+ * The fraction of `memory.max` that is divided up here, on top of `FIXED_BYTES`. It is less than half of the 15% that
+ * the process may use beyond `memory.max`.
+ */
 const GROWING_RATIO = 1 / 16;
 
 /**
@@ -21,7 +24,7 @@ const GROWING_RATIO = 1 / 16;
  */
 const JOURNAL_BYTES_MIN = 2 * MIB;
 const JOURNAL_BYTES_MAX = 16 * MIB;
-/** The journal's share of the divided memory. */
+/** The journal's share of the divided memory. `tight` applies below `GARBAGE_FREE_FROM_BYTES`. */
 const JOURNAL_SHARE = { tight: 1 / 32, ample: 1 / 8 };
 /**
  * Bounds for a group's recent log entries, which are kept in memory so that they can be sent without a disk read. At
@@ -46,7 +49,7 @@ const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
  */
 const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
 
-/** A smaller feed would not keep changes for a useful time. */
+/** The minimum size of a change feed. A smaller feed would not keep changes for a useful time. */
 const FEED_BYTES_MIN = 4 * 1024;
 
 export interface MemoryPlan {
@@ -126,12 +129,18 @@ function powerBelow(value: number): number {
 
 /** What a process needs regardless of its data. */
 const PROCESS_BYTES = 256 * MIB;
-/** One script may allocate 256 MiB on every replica, and the cache of compiled scripts holds 64 MiB. */
+/**
+ * The memory that scripts may need. One script may allocate 256 MiB on every replica, and the cache of compiled scripts
+ * holds 64 MiB.
+ */
 const SCRIPTS_BYTES = 320 * MIB;
 const AVAILABLE_BYTES_MIN = 320 * MIB;
 /** With less memory, V8's own heap limit may be too low for a script, no matter how small the tables are. */
 export const AVAILABLE_BYTES_FOR_SCRIPTS = 1024 * MIB;
-/** The floor for an embedded node, which starts on any machine. It must not be 0, which would mean no limit. */
+/**
+ * The lowest default for `memory.max`. It matters for an embedded node, which starts no matter how little memory the
+ * machine has. It must not be 0, which would mean no limit.
+ */
 const DEFAULT_BYTES_MIN = 16 * MIB;
 
 type Storage = NodeSettings['storage'];

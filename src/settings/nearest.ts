@@ -1,6 +1,6 @@
 /** Finds the valid name that is closest to a misspelled one, to suggest it to the user. */
 
-/** No valid name is anywhere near this long, and the comparison's cost grows with the length. */
+/** Longer input gets no suggestion. No valid name is anywhere near this long, and comparing long texts is slow. */
 const LENGTH_MAX = 128;
 
 /** Returns the name with the smallest edit distance, or null if none is close enough. */

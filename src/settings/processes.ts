@@ -68,7 +68,10 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
   };
 }
 
-/** The client addresses that all processes share, or those of one process, with HTTP first. */
+/**
+ * The client addresses in these settings, with HTTP first. A server's settings give the addresses that all its
+ * processes share, and a process's settings give its own addresses.
+ */
 export function clientAddresses({ http, grpc, resp }: NodeSettings): string[] {
   return [http, grpc, ...resp.map(({ address }) => address)];
 }

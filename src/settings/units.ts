@@ -18,7 +18,7 @@ export function parseByteSize(text: string): number | null {
   return Number.isSafeInteger(bytes) ? bytes : null;
 }
 
-/** The shortest exact form. */
+/** Formats a size in the shortest form that is still exact. */
 export function describeByteSize(bytes: number): string {
   for (let power = POWERS.length - 1; power > 0; power--) {
     const unit = 1024 ** power;
@@ -39,7 +39,7 @@ export function parseDurationMs(text: string): number | null {
   return Number.isSafeInteger(ms) ? ms : null;
 }
 
-/** The shortest exact form, with a unit. */
+/** Formats a duration in the shortest form that is still exact, always with a unit. */
 export function describeDurationMs(ms: number): string {
   const units = Object.entries(UNIT_MS).reverse();
   const [unit, unitMs] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];

@@ -55,8 +55,10 @@ class ConnectionLogins extends Map<string, OperationGuard | Done[]> {
   isClosed = false;
 
   /**
-   * Returns the header of the login to evict: the oldest login without a stream, or else the oldest login of the user
-   * who has the most. Returns undefined if no eviction is needed, and null if no login can be evicted.
+   * Picks a login to evict, and returns its header. It prefers the least recently used login that has no stream. If all
+   * logins have streams, it picks the least recently used login of the user who has the most logins.
+   *
+   * Returns undefined if no eviction is needed. Returns null if all logins have streams and no user has more than one.
    */
   victim(): string | null | undefined {
     const open = [...this].filter(
@@ -95,8 +97,8 @@ export class CallLogins {
   }
 
   /**
-   * Whether a gRPC connection has yet to log in. A password that is still being checked doesn't count, or an attacker
-   * could keep a connection open by guessing.
+   * Whether a gRPC connection has yet to log in. A password that is still being checked doesn't count as a login.
+   * Otherwise, an attacker could keep a connection open by guessing passwords.
    */
   lacksLogin(caller: Caller): boolean {
     for (const login of this.connections.get(caller)?.values() ?? []) {
@@ -110,7 +112,8 @@ export class CallLogins {
   }
 
   /**
-   * Authorizes an HTTP request. `done` gets null if the request is allowed. `refusalOf` returns '' to accept a login.
+   * Authorizes an HTTP request. `done` gets null if the request is allowed. `refusalOf` is an additional check that
+   * returns the reason to reject a login, or '' to accept it.
    */
   checkPage(
     caller: Caller,

@@ -19,13 +19,16 @@ const toRead = (action: Action): CallPermission => ({ action, isChange: false })
 const onKeys = (action: Action): CallPermission => ({ action, isChange: false, touchesKeys: true });
 const toChange = (action: Action): CallPermission => ({ action, isChange: true });
 
-/** Settings that control access, auditing or which prefixes appear in metrics, and rules, which can delete keys. */
+/**
+ * Settings that only a user who manages access may change: those that control access, auditing, or which prefixes
+ * appear in metrics. Prefix rules are included too, because they can delete keys.
+ */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
 /** Node-to-node calls. The client port rejects them regardless of permissions (call-filters.ts). */
 const nodeOnly = (): CallPermission => toRead(ACTIONS.changeAccess);
 
-/** Null means that anyone may make the call. */
+/** Each call's required permission. Null means that anyone may make the call. */
 const PERMISSIONS: {
   readonly [M in ControlMethod]: (request: ControlMethods[M]['request']) => CallPermission | null;
 } = {
@@ -34,7 +37,7 @@ const PERMISSIONS: {
   cluster: () => toRead(ACTIONS.status),
   canStop: () => toRead(ACTIONS.status),
   events: () => toRead(ACTIONS.events),
-  // `hideKeys` removes key names from the responses to these calls.
+  // The responses to the next few calls can contain key names. `hideKeys` removes those that the user may not read.
   topKeys: () => toRead(ACTIONS.metrics),
   transactions: () => toRead(ACTIONS.metrics),
   prefixes: () => toRead(ACTIONS.metrics),
@@ -56,11 +59,11 @@ const PERMISSIONS: {
   users: ({ action }) => (action === 'list' ? toRead(ACTIONS.listUsers) : toChange(ACTIONS.changeAccess)),
   config: ({ action, name }) => {
     if (action !== 'set' && action !== 'reset') return toRead(ACTIONS.readSettings);
-    // A follower cluster reports its progress every few seconds, which would flood the audit log.
+    // A cluster that follows another one updates this setting every few seconds. Auditing that would flood the log.
     if (name === 'readOnly.copiedUpTo') return toRead(ACTIONS.changeSettings);
     return toChange(ACCESS_SETTING.test(name) ? ACTIONS.changeAccess : ACTIONS.changeSettings);
   },
-  // Like a rule, a placement decides which keys are evicted, and how much memory they get.
+  // Needs the same permission as a prefix rule, because a placement also affects eviction and memory shares.
   place: ({ action }) => (action === 'list' ? toRead(ACTIONS.status) : toChange(ACTIONS.changeAccess)),
   upgrade: ({ action }) => (action === 'status' ? toRead(ACTIONS.status) : toChange(ACTIONS.upgrade)),
   manage: ({ action }) =>

@@ -24,7 +24,9 @@ import type { Answered } from '../cluster/node-calls.js';
 
 const WAITING_MAX = 256;
 const ATTEMPTS_MAX = 16;
-/** The meta group may be in the middle of an election, for example right after `init`. */
+/**
+ * How long to retry reading the user table. The meta group may be electing a leader, for example right after `init`.
+ */
 const LEADER_WAIT_MS = 2_000;
 const RETRY_MS = 100;
 

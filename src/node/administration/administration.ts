@@ -152,7 +152,7 @@ export class Administration {
     }
   }
 
-  /** A node can have only one drain or removal plan, so this aborts the drain before it plans the removal. */
+  /** Aborts the node's drain, and then plans its removal. A node can have only one such plan at a time. */
   private removeAfterDrain(node: NodeId, request: ManageRequest, reply: ManageReply): void {
     const { coordination } = this.deps;
     coordination.propose(encodeAdmit(node), (refusal) => {
@@ -166,7 +166,9 @@ export class Administration {
     });
   }
 
-  /** Queries all of the group's replicas again, including those on nodes that appear to be down. */
+  /**
+   * Plans a group's recovery. It first queries all of the group's replicas, even those on nodes that appear to be down.
+   */
   private recover(
     state: MetaState,
     request: Extract<ManageRequest, { action: 'recover' }>,
@@ -189,7 +191,10 @@ export class Administration {
     });
   }
 
-  /** `state` predates the replicas' reports. The meta group rejects the command if its state has changed since. */
+  /**
+   * Has a shard skip a request that halted its replicas. `state` is from before the replicas were queried, and the meta
+   * group rejects the command if its state has changed since then.
+   */
   private skip(
     state: MetaState,
     request: Extract<ManageRequest, { action: 'skip' }>,
@@ -231,7 +236,7 @@ export class Administration {
     });
   }
 
-  /** `command` is null if the plan doesn't need to change. */
+  /** Pauses, resumes or aborts a plan. `command` is null if the plan doesn't need to change. */
   private steer(
     command: Uint8Array | null,
     { plan, dryRun }: { readonly plan: number; readonly dryRun: boolean },
@@ -411,7 +416,10 @@ function addTo(sums: Map<NodeId, number>, node: NodeId, bytes: number): number {
   return sum;
 }
 
-/** Includes anything that a follower cluster has reported as missing from its copy. */
+/**
+ * Why the cluster is read-only, or '' if it isn't. If the cluster follows another one, the text also lists anything
+ * that is reported as missing from its copy.
+ */
 function readOnlyReasonOf(state: MetaState): string {
   const { readOnly, copiedUpToMs } = clusterSettingsOf(state);
   const problems = state.settings.find(({ name }) => name === 'readOnly.problems')?.value ?? 'off';

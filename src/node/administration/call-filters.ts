@@ -36,7 +36,8 @@ export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
 
 export interface ClientsPortDeps {
   /**
-   * Whether nodes authenticate each other. If so, `hello` has no side effects here, and only returns the peer address.
+   * Whether nodes authenticate each other. If they do, `hello` on the client port has no side effects, and returns
+   * little more than the peer address.
    */
   readonly hasAuthenticator: boolean;
   /** Returns null until the node knows whether it is a cluster member. */
@@ -73,7 +74,10 @@ function answerHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Answe
   else reply(null, { self: publicPartOf(self), clusterId: deps.clusterIdNow(), waiting: [] });
 }
 
-/** A node recognizes itself by the nonce. The instance id is omitted, because hash table seeds are derived from it. */
+/**
+ * The part of an instance that any caller may see. It includes the nonce, by which a node recognizes itself. It omits
+ * the instance id, because hash table seeds are derived from it.
+ */
 function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } }: Instance): Instance {
   return {
     instanceId: '',

@@ -209,9 +209,12 @@ function storeUsers(
 }
 
 /**
- * If the bootstrap node crashes before it sends the initial state to the other nodes, it has no quorum to let them
- * join. After a restart, it therefore sends the initial state to the same processes that it had claimed. This is safe
- * because they were never members, so they can't have forgotten a vote.
+ * Returns the response for an initial node that never received the cluster's initial state, or null for any other
+ * caller.
+ *
+ * If the bootstrap node crashes before it has sent that state to the other nodes, it has no quorum to let them join.
+ * After its restart, it therefore sends the state directly, but only to the very processes that it had claimed. This is
+ * safe because they were never members, so they can't have forgotten a vote.
  */
 function missedInitialState(
   state: MetaState,
@@ -232,8 +235,8 @@ function report(clusterNode: ClusterNode, request: Request<'report'>, reply: Ans
 }
 
 /**
- * The instance is stored in the log and in every node's cluster map, so unusable addresses and malformed labels are
- * rejected.
+ * Validates the instance that a caller sent. It will be stored in the log and in every node's cluster map, so unusable
+ * addresses and malformed labels are rejected.
  */
 function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   const { grpc, peer, resp, respMoved, http } = addresses;

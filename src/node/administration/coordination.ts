@@ -26,11 +26,11 @@ import type { NodeCalls } from '../cluster/node-calls.js';
 import { settingsOfShard } from '../replicas/shard-settings.js';
 import { Orders, type OrdersDeps } from './orders.js';
 
-/** Longer than a group's leader takes to execute an order. */
+/** Timeout for an order. It is longer than a group's leader takes to execute one. */
 const ORDER_MS = 5_000;
 /**
- * How long a learner may take to catch up with its leader's applied index. The membership change that follows must
- * still fit in `ORDER_MS`.
+ * How long a learner may take to catch up with its leader's applied index. This wait and the membership change that
+ * follows it must together fit in `ORDER_MS`.
  */
 const APPLY_MS = 1_000;
 const APPLY_CALL_MS = 1_500;

@@ -44,7 +44,7 @@ const USAGE_MS = 3000;
 /** Below these thresholds, there is too little data or load to predict how the shard will be used. */
 const SIGNIFICANT_BYTES_MIN = 1024 * 1024;
 const SIGNIFICANT_USES_MIN = 10_000;
-/** The total size can't be extrapolated until this fraction of the source has been scanned. */
+/** A copy's total size is extrapolated only after this fraction of the source shard has been scanned. */
 const SIGNIFICANT_RATIO_MIN = 0.001;
 
 export interface HandOverCallsDeps {
@@ -136,7 +136,8 @@ function separationOf(
 ): Refusal | null {
   const owned = must(shardWithId(state, source), 'the source');
   if (isForced || containsSlots(slots, owned)) return null;
-  // The slot range divides the shard in two, so it doesn't matter which side is tested.
+  // The hand-over divides the shard into the slots that move and the slots that stay. Testing either part finds the
+  // same links.
   const link = widestLink(separatedLinks(links, placementsOf(state), slots));
   return link === undefined ? null : { code: 'REFUSED', message: separationText(link, source) };
 }

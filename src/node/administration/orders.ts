@@ -37,8 +37,8 @@ import { successorOf } from '../replicas/replica-replacement.js';
 /** How often to check whether a change has taken effect. */
 const POLL_MS = 5;
 /**
- * A change needs a quorum and a few disk writes. After this timeout, the coordinator gets a response even if the change
- * hasn't finished, and retries.
+ * Timeout for a membership change, which needs a quorum and a few disk writes. After this time, the coordinator gets a
+ * response even if the change hasn't finished, and it then retries.
  */
 const CHANGE_MS = 3_000;
 
@@ -137,7 +137,8 @@ export class Orders {
         const absent = order.promote.find((id) => this.isAbsent(replica, id));
         if (absent === undefined) this.exchange(replica, order, reply);
         else {
-          // The replica that would be removed in exchange may be one of the last that are still available.
+          // Don't promote this learner. The voter that it would replace may be one of the last that are still
+          // available.
           const message = `${nameOf(order.group)}: replica ${absent}'s node is down or shutting down`;
           reply({ code: 'TARGET_TOO_SLOW', message }, null);
         }
@@ -149,9 +150,11 @@ export class Orders {
   }
 
   /**
-   * A halted learner still acknowledges entries (docs/decisions/0073-apply-failures.md). Once promoted, it can be
-   * rebuilt only if this leader stays and the group can spare a voter. In all other cases, the learner must first prove
-   * that it applies the log.
+   * Promotes learners and removes replicas in one change.
+   *
+   * A learner that has halted still acknowledges entries, so it looks healthy (docs/decisions/0073-apply-failures.md).
+   * After its promotion, it could be rebuilt only if this leader stays in the group and the group can spare a voter. If
+   * that isn't the case, each learner must first prove that it applies the log.
    */
   private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { promote, remove } = order;
@@ -266,7 +269,9 @@ export class Orders {
 
   /**
    * Transfers leadership to a replica that stays in the group. `TARGET_TOO_SLOW` is the only failure that means writes
-   * were paused in vain. A late order from a finished move must not cause a pause, and is recognized by its older
+   * were paused without success.
+   *
+   * An order that arrives after its move has finished must not pause writes. Such an order is recognized by its older
    * configuration version.
    */
   private transferLeader(replica: Replica, order: OrderRequest, reply: Reply): void {

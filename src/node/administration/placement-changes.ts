@@ -43,7 +43,7 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 import { leadingMetaReplica, proposeToMeta, type MetaClient } from '../cluster/meta-client.js';
 import { askStatuses, noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
 
-/** Timeout for a forwarded call. It is long because counting reads every key. */
+/** Timeout for a forwarded call. It is long because choosing a shard involves counting keys, which reads every key. */
 const CALL_MS = 600_000;
 const PLAN_TIMEOUT_MS = CALL_MS / 2;
 /** A change fails when a shard makes no progress for this long. */
@@ -55,7 +55,9 @@ const RETRY_MS = 50;
 /** Maximum number of shards that are counted concurrently. */
 const COUNTS_MAX = 16;
 
-/** A restore routes its keys by the placements that existed when it started. */
+/**
+ * Placements can't change during a restore, because it routes its keys by the placements that existed when it started.
+ */
 const RESTORING: ControlFailure = {
   code: 'REFUSED',
   message: 'a restore is unfinished; finish or abort it first',
@@ -180,7 +182,7 @@ export class PlacementChanges {
     const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
-    // With `NO_HOME`, no shard owns the placement, so all of its keys are counted.
+    // `NO_HOME` is a slot that no shard owns, so each shard counts all the keys that it has for this placement.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
       placeIn(homeAmong(counts, current).range),
     );
@@ -311,8 +313,8 @@ function homeAmong(counts: readonly ShardCount[], { list }: KeyPlacements): Shar
 }
 
 /**
- * A shard's databases share one slot, so that SWAPDB works between them. Prefixes are spread over the slots, so that a
- * split can separate them.
+ * Picks a placement's slot within its shard. All databases placed in a shard share one slot, so that SWAPDB works
+ * between them. Prefixes are spread over the shard's slots, so that a split can separate them.
  */
 function slotIn({ firstSlot, lastSlot }: ShardRange, { prefix }: PlacedKeys): Slot {
   return firstSlot + (crc16(encodeUtf8(prefix)) % (lastSlot - firstSlot + 1));

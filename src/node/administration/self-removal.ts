@@ -7,11 +7,11 @@ import type { LogStore } from '../../storage/index.js';
 import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
 import type { Administration } from './administration.js';
 
-/** Time between two requests. */
+/** Time between two drain requests. */
 const RETRY_MS = 30_000;
 /**
- * Several disks may fail in the same power outage. Their nodes send requests in id order, so that each node sees the
- * previous node's drain.
+ * The delay between one node's drain request and the next node's. Several disks may fail in the same power outage, so
+ * nodes send their requests in id order, and each node sees the previous node's drain.
  */
 const TURN_MS = 2_000;
 
@@ -85,7 +85,10 @@ export class SelfDrain {
   }
 }
 
-/** A repeated request finds the running plan, or starts a new one if that plan was aborted. */
+/**
+ * Time between two removal requests. A repeated request finds the running plan, or starts a new plan if the previous
+ * one was aborted.
+ */
 const REMOVAL_RETRY_MS = 3_000;
 
 export interface SelfRemovalDeps {

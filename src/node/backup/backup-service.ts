@@ -111,7 +111,10 @@ export class BackupService {
     this.store(LAST_BACKUP_ENTRY, isOlder ? null : { id, target, beganMs, everyMs }, reply);
   }
 
-  /** An archiver that keeps restarting without ever taking a cut must not look up to date. */
+  /**
+   * Records an archive's progress. An empty `id` means that the archiver hasn't taken a cut yet. Such a report never
+   * replaces an existing record, because an archiver that keeps restarting must not look up to date.
+   */
   recordCut({ id, target, cutMs }: ArchivedCut, reply: Answered<'archiveProgress'>): void {
     const known = archivedCutOf(this.deps.view.state);
     const isOlder = known !== null && (id === '' || this.isBefore(cutMs, known.cutMs));
@@ -128,7 +131,10 @@ export class BackupService {
     this.pauses.resume();
   }
 
-  /** A stored time in the future comes from a wrong clock, and must not hide newer records. */
+  /**
+   * Whether `timeMs` is before the stored time. A stored time in the future is ignored, because it comes from a wrong
+   * clock and must not hide newer records.
+   */
   private isBefore(timeMs: number, knownMs = 0): boolean {
     return timeMs < knownMs && knownMs <= this.deps.clock.wallMs();
   }
@@ -169,7 +175,10 @@ export class BackupService {
   }
 }
 
-/** A backup of an incomplete cluster would look like a complete backup. */
+/**
+ * Rejects backups while the cluster is still being restored or loaded. Such a backup would be missing keys, but would
+ * look complete.
+ */
 function refusalWhileIncomplete(state: MetaState): ControlFailure | null {
   if (restoreOf(state)?.closesCluster === true)
     return { code: 'REFUSED', message: "the cluster is being restored and doesn't have all of its keys yet" };

@@ -8,7 +8,10 @@ import { catchUp } from './replica-commands.js';
 
 const PAGE_BYTES = 256 * 1024;
 const IDLE_MS_MAX = 300_000;
-/** Above this limit, the oldest checkpoint is closed. Its backup command was most likely killed. */
+/**
+ * Maximum number of open checkpoints. Above it, the oldest is closed, because its backup command was most likely
+ * killed.
+ */
 const OPEN_MAX = 16;
 
 const NOT_READY: ControlMethods['backupRead']['response'] = {
@@ -20,7 +23,7 @@ const NOT_READY: ControlMethods['backupRead']['response'] = {
 interface OpenCheckpoint {
   usedAtMs: MonoMs;
   dataBytes: number;
-  /** Both are null while the checkpoint is being written. */
+  /** `stream` and `failure` are both null while the checkpoint is being written. */
   stream: CheckpointStream | null;
   failure: ControlFailure | null;
 }

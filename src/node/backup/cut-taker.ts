@@ -69,11 +69,11 @@ export interface CutTakerDeps {
 }
 
 export class CutTaker {
-  /** Two concurrent cuts would end each other's pauses. */
+  /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * Slotless shards that the last attempt needed because they are transaction homes. Other slotless shards may be
-   * unavailable, and aren't queried.
+   * Merged shards that the last attempt turned out to need, because each is the home of a prepared transaction (the
+   * shard that stores its commit record). Other shards without slots aren't queried, because they may be unavailable.
    */
   private mergedHomes: readonly GroupId[] = [];
 
@@ -120,8 +120,8 @@ export class CutTaker {
   }
 
   /**
-   * Returns a failure if the round is missing a transaction's home shard. A home that was retired before the cut
-   * doesn't count: it had no commit record left, so its prepared parts are aborted.
+   * Returns a failure if the home shard of a prepared transaction wasn't queried. A home shard that was retired before
+   * the cut isn't needed. It had no commit records left, so its transactions count as aborted.
    */
   private missingHome({ shards }: Round, before: MetaState): ControlFailure | null {
     const homes = new Set([...shards.values()].flatMap((shard) => shard.homes));
@@ -245,7 +245,7 @@ function settle(round: Round, { skipped = [] }: MetaState): CutShard[] | Control
   }));
 }
 
-/** `owners` are sorted by their slots. */
+/** Whether each key belongs to exactly one of the `owners`, which must be sorted by their slots. */
 function coverEachKeyOnce(owners: readonly Ownership[]): boolean {
   const followsOn = ({ firstSlot, placements }: Ownership, i: number): boolean => {
     const before = owners[i - 1];

@@ -1,6 +1,6 @@
 /**
- * Manages the holds with which restores block hand-overs, and removes holds whose command has died. Runs on the meta
- * group's leader (docs/decisions/0115-changing-shards.md).
+ * Manages holds. A hold is an entry in the meta group with which a running restore blocks hand-overs. Holds whose
+ * restore command has died are removed. Runs on the meta group's leader (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP } from '../../base/index.js';
 import {
@@ -21,7 +21,7 @@ import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 
 /** Minimum time between extensions of a hold, because each write is sent to every node. */
 const EXTEND_MS = 10_000;
-/** Above this limit, the oldest hold is removed. Its command was most likely killed. */
+/** Maximum number of holds. Above it, the oldest is removed, because its restore command was most likely killed. */
 const HOLDS_MAX = 16;
 
 export interface HoldServiceDeps {

@@ -20,7 +20,7 @@ import type { Answered } from '../cluster/node-calls.js';
 
 const PAGE_BYTES = 512 * 1024;
 const KEEP_MS = 300_000;
-/** Above this limit, the oldest reader is dropped. Its command was most likely killed. */
+/** Maximum number of readers. Above it, the oldest is dropped, because its backup command was most likely killed. */
 const READERS_MAX = 16;
 const LARGE_ENTRY_KEPT_MS = 10_000;
 const REVIEW_MS = 1000;
@@ -48,7 +48,10 @@ export class LogReads {
 
   constructor(private readonly deps: LogReadsDeps) {}
 
-  /** By Raft's log matching property, all logs that contain both positions have the same entries between them. */
+  /**
+   * Reads a page of the entries between two log positions. Any replica that has both positions can serve them, because
+   * Raft's log matching property guarantees the same entries in between.
+   */
   read(replica: Replica, request: Request, reply: Answered<'backupLog'>): void {
     const { host } = this.deps;
     const { group, raft } = replica;
@@ -58,7 +61,7 @@ export class LogReads {
         { code: 'INVALID_ARGUMENT', message: 'there are no entries between these positions' },
         null,
       );
-    // After `shard recover`, the leader may never reach that entry.
+    // After `shard recover`, the entry at `until` may be lost for good, so don't wait for the leader to reach it.
     const isLost = replica.serves && raft.term > until.term && raft.termAt(until.index) !== until.term;
     if (replica.appliedIndex < until.index && !isLost)
       return reply({ code: 'UNAVAILABLE', message: `shard ${group} is behind on node ${host.nodeId}` }, null);

@@ -50,7 +50,7 @@ type Done = (failure: ControlFailure | null) => void;
 type ShardRequest = ControlMethods['restoreShard']['request'];
 type Reply = Answered<'restoreShard'>;
 
-/** The largest value that a client can create, plus its key. */
+/** The maximum size of an upload. It fits the largest value that a client can create, plus its key. */
 const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
 const UPLOAD_IDLE_MS_MAX = 60_000;
 
@@ -225,7 +225,7 @@ export class RestoreService {
   }
 }
 
-/** In a condition, `off` stands for an entry that was never set. */
+/** The restore record as a conditional write expects it. There, `off` stands for an entry that was never set. */
 function storedValue({ settings }: MetaState): string {
   return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
 }
@@ -237,7 +237,7 @@ function conflictOf(present: RestoreState | EndedRestore | null, { expected, res
       restore === null ? present?.endedBy === expected : expected === '' && present?.endedBy !== restore.id;
     return isAllowed ? '' : 'another run of `quorate restore` has already finished or aborted the restore';
   }
-  // The second id matches when a call is retried because its response was lost.
+  // The stored id already equals the new id if the call is being retried because its response was lost.
   if (present.id !== expected && present.id !== restore?.id) return TAKEN_OVER;
   return present.isFinishing && restore?.isFinishing === false
     ? 'the restore has written all keys, so it can only be finished'

@@ -11,7 +11,10 @@ export const LAST_BACKUP_ENTRY = 'backup:last';
 export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
-/** When `backup.ageMsMax` is `auto`: the limit for an unscheduled backup, and the minimum limit for a scheduled one. */
+/**
+ * Limits on the last backup's age when `backup.ageMsMax` is `auto`. The first applies to an unscheduled backup. The
+ * second is the lowest limit for a scheduled backup.
+ */
 const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
 const SCHEDULED_AGE_MS_MIN = 600_000;
 
@@ -52,7 +55,7 @@ export function backupStatusOf(state: MetaState, nowMs: WallMs): BackupStatus {
   };
 }
 
-/** Allows a schedule to miss one backup. */
+/** The age limit when `backup.ageMsMax` is `auto`. It allows a schedule to miss one backup. */
 function automaticAgeMsMax(last: LastBackup | null): number {
   if (last === null) return 0;
   return last.everyMs === 0 ? UNSCHEDULED_AGE_MS_MAX : Math.max(SCHEDULED_AGE_MS_MIN, 2.5 * last.everyMs);

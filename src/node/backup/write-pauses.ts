@@ -58,7 +58,8 @@ export class WritePauses {
     reply: Answered<'cutStep'>,
   ): void {
     const { host } = this.deps;
-    // No write is proposed until the next event loop turn, so the positions below are still those from the pause.
+    // Resuming first is safe. No write is proposed until the next event loop turn, so the positions that are read below
+    // are still those from the pause.
     if (step === 'resume') this.resume();
     const replicas: Replica[] = [];
     for (const shard of new Set(shards)) {

@@ -33,8 +33,8 @@ export class ClusterView {
   readonly hints = new LeaderHints();
   readonly reachability = new Reachability();
   /**
-   * A recovered state that was rejected because it is missing hand-overs that the current state has. Reset by the next
-   * update.
+   * The state from a meta group recovery, if `update` rejected it because it lacks hand-overs that the current state
+   * has. The next update resets this.
    */
   incomplete: MetaState | null = null;
   private current: MetaState;
@@ -145,7 +145,7 @@ export class ClusterView {
   }
 }
 
-/** Omits removed nodes, because other nodes may have reused their addresses. */
+/** Builds the shard map. It omits removed nodes, because other nodes may have reused their addresses. */
 export function toShardMap(state: MetaState): ShardMap {
   const nodes = state.nodes.filter((node) => node.state !== 'removed');
   const ids = new Set(nodes.map(({ id }) => id));
@@ -168,7 +168,7 @@ export function toShardMap(state: MetaState): ShardMap {
   );
 }
 
-/** Links carry a frame about once a second. */
+/** A node that has sent nothing for this long is assumed to be down. Links carry a frame about once a second. */
 const SILENT_MS = 5_000;
 
 export interface MemberLivenessDeps {
@@ -179,9 +179,9 @@ export interface MemberLivenessDeps {
 }
 
 /**
- * Tracks which cluster members this node receives frames from. Raft groups detect failures by Raft frames, which are
- * stronger evidence (host/quiescence.ts). Two nodes may have no group in common, though, so here any frame counts as a
- * sign of life.
+ * Tracks which cluster members this node receives frames from. Raft groups count only Raft frames when they detect
+ * failures, because those are stronger evidence (host/quiescence.ts). Two nodes may have no group in common, though, so
+ * here any frame counts as a sign of life.
  */
 export class MemberLiveness {
   private readonly heardAtMs = new Map<NodeId, MonoMs>();

@@ -32,7 +32,9 @@ const PERIODS_PER_FULL_SYNC = 240;
 /** Maximum hints per frame. The rest follow in the next period. */
 const HINTS_MAX = 4096;
 
-/** Links take a moment to come up after startup, so this node doesn't report unreachable nodes until then. */
+/**
+ * For this many periods after startup, this node reports no unreachable nodes, because links take a moment to come up.
+ */
 const PERIODS_UNTIL_FIRST_REPORT = 40;
 
 /**
@@ -137,7 +139,7 @@ export class Gossip {
 
   onReachability(reports: readonly ReachabilityReport[]): void {
     for (const report of reports) {
-      // Ignore secondhand reports about this node's own reachability.
+      // Ignore other nodes' copies of this node's own report.
       if (report.node !== this.deps.nodeId) this.deps.view.reachability.merge(report);
     }
   }
@@ -209,7 +211,7 @@ function urgentVersionOf({ users, shards }: MetaState): MapVersion {
   return shards.reduce((newest, { epoch = 0 }) => Math.max(newest, epoch), users?.version ?? 0);
 }
 
-/** The first leaders after startup are known by this time. */
+/** Hints are first written this long after startup. By then, the groups have elected their leaders. */
 const FIRST_MS = 5000;
 const RETRY_MS = 60_000;
 

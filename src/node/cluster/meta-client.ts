@@ -113,7 +113,8 @@ export class MetaClient {
 
   /** Raises the cluster version, if every node supports the new version. */
   raise(to: number, done: Done): void {
-    // The meta group's leader sees the same nodes, so it computes the same target or a newer one.
+    // The call doesn't include `to`. The meta group's leader computes the target version from the same nodes, so it
+    // gets the same version or a newer one.
     this.change(encodeRaise(to), 'upgrade', { action: 'finish' }, done);
   }
 
@@ -135,8 +136,8 @@ export class MetaClient {
     const replica = this.leadingReplica();
     if (replica !== null) {
       if (stateOf(replica).clusterId !== '') return proposeToMeta(replica, command, done);
-      // The cluster is new, and the command must follow the initial state in the log. A duplicate initial state is
-      // ignored.
+      // The cluster is new, and its initial state must be in the log before this command. If the initial state ends up
+      // in the log twice, the second copy is ignored.
       proposeToMeta(replica, encodeBootstrap(view.state), (failure) => {
         if (failure === null) this.change(command, method, request, done, fallback);
         else done({ code: 'UNAVAILABLE', message: 'the cluster is still being created' }, null);
@@ -231,8 +232,8 @@ function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): 
 // accepted.
 
 /**
- * A running process responds immediately. A host that is gone never responds, which delays the new process by this
- * long.
+ * How long to wait for the previous process to respond. A running process responds immediately. A host that is gone
+ * never responds, which delays the new process by this long.
  */
 const ANSWER_MS = 1000;
 

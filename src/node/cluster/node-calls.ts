@@ -207,8 +207,8 @@ export function nameOf(group: GroupId): string {
 }
 
 /**
- * Whether the call only reads. Adding a mark to a shard's log counts as a read, because clients don't see it and a
- * duplicate is harmless.
+ * Whether the call only reads. The `mark` call counts as a read even though it appends to a shard's log, because
+ * clients don't see that entry and a duplicate is harmless.
  */
 function changesNothing(method: ControlMethod, request: object): boolean {
   if (method === 'report') {
@@ -226,7 +226,7 @@ function changesNothing(method: ControlMethod, request: object): boolean {
 //
 // Queries nodes for the state of their replicas of one group, to decide whether the group needs to be recovered.
 
-/** A healthy node responds much sooner. This is how long to wait for a node that appears to be down. */
+/** Timeout for a status call. It matters only for a node that is down, because a healthy node responds much sooner. */
 const CALL_MS = 3_000;
 
 export interface FoundReplica {
@@ -268,7 +268,7 @@ export function askStatuses(
   if (waiting === 0) done(statuses);
   for (const member of nodes) {
     callNode(client, member, 'status', {}, CALL_MS, (_, response) => {
-      // Another node may have the address now.
+      // Check the id, because another node may have the address now.
       if (response?.nodeId === member.id) statuses.push(JSON.parse(response.json) as AskedStatus);
       if (--waiting === 0) done(statuses);
     });

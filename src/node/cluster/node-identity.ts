@@ -100,7 +100,10 @@ export function storedRefusalOf({ recovered }: Pick<LogStore, 'recovered'>): Quo
   return bytes === undefined || bytes.length === 0 ? null : decodeRefusal(bytes);
 }
 
-/** Gives a removed node's data directory to a new node without replicas. The changes go into one batch. */
+/**
+ * Resets a removed node's data directory, so that it belongs to a new node that has no replicas. All changes go into
+ * one batch.
+ */
 export function resetIdentity(store: LogStore, instanceId: string): void {
   for (const { group } of store.recovered.groups) store.removeGroup(group);
   store.forgetLostReplicas();

@@ -14,10 +14,10 @@ import type { AddressRecord } from '../../codec/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { PeerIdentity, PeerNetwork } from '../../ports/index.js';
 
-/** Long enough for gossip to reach the removed node several times. */
+/** How long a removed node keeps its links. This is long enough for gossip to reach it several times. */
 const REMOVAL_NOTICE_MS = 10_000;
 
-/** A boot of a node that isn't in the meta group's state yet. */
+/** A boot of a node that is newer than the boot in the meta group's state. */
 interface LaterStart {
   readonly record: AddressRecord;
   /**

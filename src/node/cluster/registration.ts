@@ -112,8 +112,8 @@ export class NodeRegistration {
   }
 
   /**
-   * After its peer address changes, this node is unreachable and doesn't learn who the leader is. It therefore tries
-   * each of the other nodes in turn.
+   * The next address to send the registration to. After this node's peer address changes, the node is unreachable and
+   * doesn't learn who the leader is. It therefore tries each of the other nodes in turn.
    */
   private nextAddress(): string {
     const { self, nodeId, view, join } = this.deps;
@@ -157,8 +157,8 @@ export function giveUpMembership(host: Host, store: LogStore, state: MetaState, 
 }
 
 /**
- * The same condition as for other removals (replicas/lifecycle.ts): the replica is absent from a configuration that is
- * at least as new as its own.
+ * Whether the replica is absent from a configuration that is at least as new as its own. This is the same condition as
+ * for other removals (replicas/lifecycle.ts).
  */
 function isRemoved({ group, id, configuration }: Replica, state: MetaState): boolean {
   const known = membersOf(state, group);

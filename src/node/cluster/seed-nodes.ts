@@ -14,7 +14,10 @@ import type { PeerRegistry } from './peer-registry.js';
 
 const ASK_EVERY_MS = 1000;
 const CALL_MS = 2000;
-/** The first responses show whether this node was started with the right data directory and addresses. */
+/**
+ * Timeout for the calls at startup. It is longer, because their responses show whether this node was started with the
+ * right data directory and addresses.
+ */
 const FIRST_CALL_MS = 5000;
 
 export interface SeedNodesDeps {
@@ -51,8 +54,8 @@ export class SeedNodes {
   }
 
   /**
-   * Calls all addresses while the meta group has no leader. Otherwise it calls one per poll, because the missing node
-   * may be gone permanently.
+   * While the meta group has no leader, calls all addresses once a second. If it has a leader but some member is
+   * unreachable, calls only one address per second, because that member may be gone permanently.
    */
   poll(nowMs: MonoMs): void {
     if (nowMs < this.nextAtMs) return;

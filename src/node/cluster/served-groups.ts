@@ -18,7 +18,7 @@ import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
 /** A group counts as unserved after it has had no leader for this many election timeouts. */
 const LEADERLESS_TIMEOUTS_MAX = 10;
-/** A link carries a frame about once a second, so this is two missed frames. */
+/** A node counts as unreachable after this much silence. That is two missed frames, at about one frame per second. */
 const SILENT_MS = 2000;
 
 /** The groups that availability depends on. Clients never need a shard that has no slots. */
@@ -139,7 +139,7 @@ export class ServedGroups {
     if (replica !== null && replica.leaderNode !== 0) return true;
     const leader = view.hints.isFresh(group) ? view.hints.nodeOf(group) : 0;
     if (leader === 0 || leader === nodeId || !this.reached.has(leader)) return false;
-    // If the leader's Raft frames were arriving, the replica would know about that leader.
+    // The leader's node is up, so a local voter would know if that node were still the leader. The hint is stale.
     if (replica !== null && isVoting(replica) && !host.isNodeDown(leader)) return false;
     return this.hasMajority(group);
   }
@@ -159,7 +159,9 @@ export class ServedGroups {
   }
 }
 
-/** A suspect replica follows no leader until it is replaced. */
+/**
+ * Whether the replica is a working voter. A suspect replica isn't, because it follows no leader until it is replaced.
+ */
 function isVoting({ configuration, id, suspect }: Replica): boolean {
   return suspect === null && isVoter(configuration, id);
 }

@@ -46,8 +46,8 @@ export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: A
 function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
   const { ports, logins } = deps;
   const exposure = exposureOf(deps.settings);
-  // Load balancers probe under any host name. A malicious web page could use an unknown name too, so such requests get
-  // only the status code.
+  // Load balancers may probe with any host name, so unknown names are accepted. A malicious web page could use an
+  // unknown name too, so such requests get only the status code.
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
   const answer: Answer = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);

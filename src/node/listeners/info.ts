@@ -157,7 +157,10 @@ export class RedisOperations implements NodeOperations, NodeService {
     ];
   }
 
-  /** The local replicas are enough unless some shards are only on other nodes. */
+  /**
+   * Counts each database's keys. If all shards have a replica here, it counts locally. Otherwise it queries other
+   * nodes.
+   */
   countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null {
     const { host, view, clock } = this.deps;
     const isAllHere = view.map.shards.every(({ id }) => host.replica(id) !== null);
@@ -166,8 +169,8 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   /**
-   * Key counts can be summed only if they were all taken with the same value from this method, and that value isn't
-   * `IN_FLUX`.
+   * The map's routing version plus one, or `IN_FLUX` if any of these replicas doesn't own the keys that the map gives
+   * it. Key counts can be summed only if they were all taken at the same routing version, and none was `IN_FLUX`.
    */
   private routingOf(replicas: readonly Replica[]): number {
     const { map } = this.deps.view;
@@ -279,7 +282,7 @@ function outputLimits({ limits }: NodeSettings): string {
 }
 
 const ANSWER_MS_MAX = 200;
-/** A shard has applied a hand-over that the node's map doesn't have, or the other way around. */
+/** Means that a shard has applied a hand-over that the node's map doesn't have, or the other way around. */
 const IN_FLUX = 0;
 /** The delay before a survey is repeated because it overlapped a hand-over's commit. */
 const REPEAT_MS = 20;
@@ -292,7 +295,7 @@ export interface DatabaseSurveyDeps {
   readonly timers: Timers;
   /** The databases of the shards that this node leads. */
   readonly ledHere: () => readonly DatabaseFacts[];
-  /** These shards' routing version plus one, or `IN_FLUX`. */
+  /** The routing version of the shards that this node leads, plus one, or `IN_FLUX`. */
   readonly routingOfLed: () => number;
 }
 
@@ -304,7 +307,7 @@ interface Question {
   readonly waiters: Done[];
   readonly routing: number;
   readonly repeats: number;
-  /** Some keys may be missing from `found` or counted twice. */
+  /** The nodes counted at different routing versions, so some keys may be missing from `found` or counted twice. */
   isMixed: boolean;
   cancel: CancelTimer;
 }

@@ -84,7 +84,8 @@ export class PeerEvents implements PeerHandlers {
     }
     const wasUp = relays.onLinkDown(node);
     gateway.onLinkDown(node);
-    // If this link never came up, the peer's own link may still be up, and the peer is waiting for replies on it.
+    // If this node's link to the peer never came up, the peer's link to this node may still be up. The peer is then
+    // still waiting for its replies.
     if (wasUp) forwardServer.onLinkDown(node);
     gossip.onLinkDown(node);
     bus.onLinkDown(node);
@@ -172,8 +173,8 @@ export class ForwardFrames {
   }
 
   /**
-   * A frame addressed to this node is read as if it came directly from its sender. A frame for another node is relayed,
-   * but only if the peer is its original sender.
+   * A frame addressed to this node is read as if it came directly from its sender. A frame for another node is passed
+   * on, but only if it came directly from its sender.
    */
   private onRelayed(from: NodeId, to: NodeId, batch: number, whole: Uint8Array, frame: Uint8Array): void {
     const peer = this.from;

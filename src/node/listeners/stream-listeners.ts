@@ -53,7 +53,7 @@ export class PortReservation {
       address,
       accept: (stream: ByteStream) => this.explain(stream),
     }));
-    // For port 0, the OS assigns a free port later.
+    // Don't reserve addresses with port 0. The OS assigns them a free port later.
     this.listeners = new Listeners(
       streams,
       listeners.filter(({ address }) => !address.endsWith(':0')),

@@ -36,13 +36,19 @@ import { shardAdvice } from './shard-advice.js';
 import { mostConflicts } from './transaction-watch.js';
 
 const READS_MIN = 1000;
-/** Thresholds for advice, as fractions of all reads: the gain from more memory, and a prefix's misses. */
+/**
+ * Thresholds for advice, as fractions of reads: the extra hits that more memory would bring, a prefix's misses, and a
+ * prefix's misses on expired keys.
+ */
 const GAIN_MIN = 0.01;
 const MISSES_MIN = 0.1;
 const EXPIRED_MIN = 0.05;
 /** Recommend the smallest memory size that achieves this fraction of the largest size's gain. */
 const ENOUGH_GAIN = 0.8;
-/** A TTL is too short if multiplying it by this factor would avoid this fraction of the misses caused by expiration. */
+/**
+ * A TTL is too short if multiplying it by `TTL_FACTOR` would avoid at least `TTL_SAVING_MIN` of the misses that are
+ * caused by expiration.
+ */
 const TTL_FACTOR = 4;
 const TTL_SAVING_MIN = 0.5;
 const EVICTED_KEYS_MIN = 100;
@@ -129,8 +135,8 @@ function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
 }
 
 /**
- * Single-shard transactions take no locks, so a placement eliminates conflicts for transactions that stay within the
- * prefix.
+ * Recommends placing the prefix with the most lock conflicts in one shard. Single-shard transactions take no locks, so
+ * this eliminates the conflicts of transactions that stay within the prefix.
  */
 function mostConflicting({ nodes, state }: Facts): Advice[] {
   const usages = nodes.flatMap(({ conflicts }) => conflicts ?? []);
@@ -183,7 +189,10 @@ function moreMemory(facts: Facts): Advice[] {
   return [about('more_memory', 'the cluster', what, ...raiseMemory(facts, factor))];
 }
 
-/** The lower of the cluster's limit and a node's own limit applies, so one or both must be raised. */
+/**
+ * Describes how to raise the memory limit. The lower of the cluster's limit and a node's own limit applies, so either
+ * or both may have to be raised.
+ */
 function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, commands: string[]] {
   const settings = clusterSettingsOf(state);
   const limits = [
@@ -225,8 +234,8 @@ function mostMisses(facts: Facts): Advice[] {
 }
 
 /**
- * A key lives for its TTL, and is then absent until the next read. Each such cycle has one miss, so longer cycles mean
- * fewer misses.
+ * Finds prefixes whose TTL is too short. A key lives for its TTL, and is then absent until the next read. Each such
+ * cycle has one miss, so longer cycles mean fewer misses.
  */
 function shortTtls(facts: Facts): Advice[] {
   const saving = ({ ttlMsSum, lateMsSum }: PrefixCounts): number =>
@@ -356,7 +365,10 @@ function timeText(ms: number): string {
   return describeDurationMs(Math.max(1, Math.round(ms / unit)) * unit);
 }
 
-/** For example, `user:*`. Clients choose the bytes, so terminal control characters are replaced. */
+/**
+ * Formats a prefix as a pattern such as `user:*`. Clients choose the bytes, so terminal control characters are
+ * replaced.
+ */
 function patternOf(prefix: Uint8Array): string {
   return `${decodeUtf8(prefix).replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?')}*`;
 }

@@ -13,7 +13,10 @@ export const TOP_KEYS_MAX = 100;
 /** A page has about 50 items, so a step takes about half a millisecond. */
 const PAGES_PER_STEP = 100;
 const STEP_EVERY_MS = 5;
-/** The pause after a scan, per key. It limits scans to about one percent of a core, even under continuous requests. */
+/**
+ * The pause after a scan, per key scanned. It limits scans to about one percent of a core, even under continuous
+ * requests.
+ */
 const REST_MS_PER_KEY = 0.01;
 /** After this time, a caller gets the partial result. */
 const WAIT_MS_MAX = 1500;
@@ -29,7 +32,7 @@ export interface BigKeysDeps {
   readonly timers: Timers;
 }
 
-/** `key` isn't truncated. */
+/** A big key as the scan found it. Unlike in the response, `key` isn't truncated. */
 type Found = Omit<BigKey, 'keyBytes' | 'isHidden'>;
 
 interface Search {

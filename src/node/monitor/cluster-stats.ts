@@ -19,7 +19,7 @@ export interface Answers<T> {
   readonly silentNodes: readonly NodeId[];
 }
 
-/** Several nodes count the same key if followers serve reads or the leader has changed. */
+/** Adds up each key's counts. Several nodes count the same key if followers serve reads or the leader has changed. */
 export function joinTopKeys(
   { answers, silentNodes }: Answers<TopKeysResponse>,
   limit: number,

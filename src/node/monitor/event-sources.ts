@@ -50,7 +50,10 @@ export class NodeEvents {
     this.checkDisk();
   }
 
-  /** Skips the meta group. Recording events causes its checkpoints, so those checkpoints must not cause more events. */
+  /**
+   * The shards that wrote a checkpoint since the last call. The meta group is skipped, because recording events causes
+   * its checkpoints, and those must not cause more events.
+   */
   private newlyCheckpointed(): GroupId[] {
     const groups: GroupId[] = [];
     for (const replica of this.deps.host.all()) {
@@ -80,7 +83,10 @@ export class NodeEvents {
   }
 }
 
-/** A node that has just started or joined isn't reachable immediately. */
+/**
+ * How long a node must be silent before it is recorded as down. A node that has just started or joined isn't reachable
+ * immediately.
+ */
 const PATIENCE_MS = 2000;
 
 export interface MemberEventsDeps {

@@ -1,6 +1,6 @@
 /**
- * Takes a random sample of a shard's keys, to estimate how its memory is distributed. A table is ordered by a keyed hash, so
- * its first pages are a random sample. A shard with few keys is counted exactly.
+ * Takes a random sample of a shard's keys, to estimate how its memory is distributed. A table is ordered by a keyed
+ * hash, so its first pages are a random sample. A shard with few keys is counted exactly.
  */
 import type { Machine } from '../../group/index.js';
 import { chargeOf, databaseOfCursor, firstCursorOf, Item } from '../../kv/index.js';
@@ -41,7 +41,8 @@ export function sampleKeySizes<T>(
     while (cursor !== 0 && databaseOfCursor(cursor) === database && !isEnough());
     for (const key of sampled.slice(first)) key.weight = items / (sampled.length - first);
   }
-  // A sample can miss a very large value, or give it too much weight. The total is known, so scale the sizes to match it.
+  // A sample can miss a very large value, or give it too much weight. The total is known, so scale the sizes to match
+  // it.
   const scale = (machine.memory?.charge ?? 0) / sampled.reduce((sum, key) => sum + key.weight * key.bytes, 0);
   return sampled.map(({ label, bytes, weight }) => ({
     label,

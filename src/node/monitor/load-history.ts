@@ -80,7 +80,10 @@ export class LoadHistory implements NodeService {
   }
 }
 
-/** Returns up to `count` samples, oldest first. Each one merges `merge` consecutive samples, or fewer at the start of the history. */
+/**
+ * Returns up to `count` samples, oldest first. Each one merges `merge` consecutive samples, or fewer at the start of
+ * the history.
+ */
 export function newestSamples(samples: readonly LoadSample[], count: number, merge: number): LoadSample[] {
   const merged: LoadSample[] = [];
   for (let end = samples.length; end > 0 && merged.length < count; end -= merge)

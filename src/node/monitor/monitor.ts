@@ -160,7 +160,9 @@ export class Monitor implements NodeService {
     );
   }
 
-  /** Every replica has nearly the same keys, but only the leader knows the load. */
+  /**
+   * Only the shard's leader handles this. Every replica has nearly the same keys, but only the leader knows the load.
+   */
   slotUsage(group: GroupId, reply: Answered<'slotUsage'>): void {
     const { host, view } = this.deps;
     const replica = host.replica(group);

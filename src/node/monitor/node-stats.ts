@@ -25,7 +25,7 @@ import type { ShardMeter } from './shard-usage.js';
 import type { TransactionWatch } from './transaction-watch.js';
 
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
-/** Clients choose their own names, which can be very long. */
+/** Client names are truncated to this length, because clients choose their own names, which can be very long. */
 const NAME_LENGTH_MAX = 128;
 
 const SLOT_USES_MS = 300_000;
@@ -224,7 +224,10 @@ export class DiskTrend {
     return Math.max(0, Math.floor(free - reserve));
   }
 
-  /** Returns 0 unless the free space fell from each third to the next, because a single large file isn't a trend. */
+  /**
+   * How fast the disk is filling. Returns 0 unless the free space fell from the first third of the samples to the
+   * second, and again to the last, because a single large file isn't a trend.
+   */
   get bytesPerHour(): number {
     const { samples, spareBytes } = this;
     if (samples.length < SAMPLES_MIN) return 0;

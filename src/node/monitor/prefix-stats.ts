@@ -1,6 +1,7 @@
 /**
- * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Reads come from the key sampler.
- * Memory comes from a sample of the shards that this node leads, taken on demand. Commands do no extra work for either.
+ * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Reads come from the key
+ * sampler. Memory comes from a sample of the shards that this node leads, taken on demand. Commands do no extra work
+ * for either.
  */
 import { copyBytes, EMPTY_BYTES, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { Host } from '../../host/index.js';
@@ -31,7 +32,10 @@ export interface PrefixMeterDeps {
 }
 
 export class PrefixMeter {
-  /** Metrics only report prefixes that an administrator has configured. This bounds the labels, and keeps key names private. */
+  /**
+   * Metrics only report prefixes that an administrator has configured. This bounds the labels, and keeps key names
+   * private.
+   */
   private readonly exported = new Map<string, { readonly reads: Counter; readonly hits: Counter }>();
   private sample: { readonly untilMs: MonoMs; readonly sizes: Sums } | null = null;
 
@@ -127,7 +131,10 @@ export function joinPrefixes({ answers, silentNodes }: Answers<PrefixesResponse>
   };
 }
 
-/** Adds up the rows of each prefix, and rounds the sums. Prefixes beyond `PREFIXES_MAX` are merged into the empty prefix. */
+/**
+ * Adds up the rows of each prefix, and rounds the sums. Prefixes beyond `PREFIXES_MAX` are merged into the empty
+ * prefix.
+ */
 function largestPrefixes(rows: readonly Row[]): PrefixStats[] {
   const sorted = (sums: Sums): PrefixStats[] =>
     [...sums.values()].sort((a, b) => b.memoryBytes - a.memoryBytes || b.reads - a.reads);

@@ -35,7 +35,7 @@ export function shardAdvice(facts: ShardFacts): Advice[] {
   return [...splits.slice(0, SHARDS_NAMED_MAX), ...mergeAdvice(shards, facts)];
 }
 
-/** Shards that can't be split or are far too large get different advice. */
+/** Skips shards that can't be split or are far too large, because advice.ts covers them. */
 function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }: ShardFacts): Advice[] {
   const { shard, bytes, load, bySize, byLoad, links } = usage;
   const { splitBytes, splitLoad } = settings;

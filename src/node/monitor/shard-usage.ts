@@ -41,7 +41,7 @@ type SlotWeights = ReadonlyMap<Slot, number>;
 /** Measurements of a shard since this node became its leader. */
 interface Tenure {
   readonly sinceMs: MonoMs;
-  /** Null until the first full step has passed. */
+  /** Key operations per second in the last step (a sixth of `balance.windowMs`). Null until a full step has passed. */
   load: number | null;
   sizes: { readonly atMs: MonoMs; readonly range: SlotRange; readonly point: SplitPoint | undefined } | null;
 }
@@ -145,8 +145,9 @@ export class ShardMeter {
   }
 
   /**
-   * Reads don't go through the log, so the key links that they reveal are proposed here. If that fails, the next such
-   * read reveals them again.
+   * Proposes the links that reads have revealed. Keys are linked if one request uses them together, and a split must
+   * not separate them. Reads don't go through the log, so their links have to be added this way. If the proposal fails,
+   * the next such read reveals the links again.
    */
   private sendReadLinks({ group, machine }: Replica): void {
     const links = machine.memory?.takeReadLinks() ?? null;
@@ -165,7 +166,10 @@ export class ShardMeter {
   }
 }
 
-/** A shard's active key links. Log time doesn't advance while the shard is idle, so the wall clock also ages them. */
+/**
+ * A shard's key links that haven't expired. The log's time doesn't advance while the shard is idle, so their age is
+ * also checked against the wall clock.
+ */
 export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
   const { memory } = machine;
   return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());

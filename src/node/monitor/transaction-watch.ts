@@ -1,6 +1,7 @@
 /**
  * Monitors cross-shard transactions in the shards that this node leads (docs/operations/monitoring.md): stuck
- * transactions, transactions that were resolved without their driver, and the keys with the most lock conflicts.
+ * transactions, transactions that were resolved without the node that started them, and the keys with the most lock
+ * conflicts.
  */
 import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Gateway } from '../../gateway/index.js';
@@ -124,7 +125,7 @@ export class TransactionWatch {
     return Math.floor(this.deps.clock.monoMs() - Math.min(...this.periods.map(({ sinceMs }) => sinceMs)));
   }
 
-  /** `keys` is a sample: the keys of the last few of the `count` conflicts. */
+  /** Records `count` conflicts. `keys` is a sample: the keys of the last few of them. */
   private count(shard: GroupId, keys: readonly Uint8Array[], count: number): void {
     const [period] = this.periods;
     const conflicts = count / keys.length;

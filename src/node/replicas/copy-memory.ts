@@ -34,7 +34,7 @@ import {
 
 export interface HandOverMemoryDeps {
   readonly state: () => MetaState;
-  /** Null while a new coordinator is still collecting reports. */
+  /** The inputs for computing memory shares. Null while a new coordinator is still collecting reports. */
   readonly inputsOf: (state: MetaState) => ShareInputs | null;
   readonly useOf: (group: GroupId) => ShardUse | undefined;
   /**
@@ -51,16 +51,19 @@ interface Sent {
 
 interface Watched {
   readonly plan: number;
-  /** See `Copy`. Null until the source has responded. */
+  /** The fraction of the source's data that the hand-over copies (see `Copy`). Null until the source has responded. */
   ratio: number | null;
   isAsking: boolean;
-  /** The reports from before the plan, which may be seconds old, and each shard's first report after that. */
+  /**
+   * `formerUses` has the memory reports from before the plan, which may be seconds old. `firstUses` has each shard's
+   * first report after that.
+   */
   formerUses?: ReadonlyMap<GroupId, ShardUse>;
   readonly firstUses: Map<GroupId, ShardUse>;
-  /** The targets, once they have memory for the copy. */
+  /** The target shards, once they have been given memory for the copy. Null until then. */
   grantedTo: readonly GroupId[] | null;
   sent: Sent;
-  /** Each target's latest report, and how much had been sent when that report was first seen. */
+  /** Each target's latest memory report, and how much data had been sent when that report was first seen. */
   readonly reports: Map<GroupId, { readonly use: ShardUse; readonly sent: Sent }>;
   /** Targets that have too little memory for the copy to continue. */
   starved: readonly GroupId[];
@@ -76,7 +79,7 @@ export class HandOverMemory implements CopyMemory {
     this.watched = null;
   }
 
-  /** Adds the active hand-over to the inputs, if it has started and its source has reported since. */
+  /** Adds the active hand-over to the inputs, if it has started and its source has reported its memory since then. */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
     const plan = openHandOver(state);
@@ -199,7 +202,7 @@ export class HandOverMemory implements CopyMemory {
     }
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
-    // The amount that a placement moves is unknown. A merge moves everything.
+    // How much data a placement change moves is unknown, so it counts as 0. A merge moves everything.
     if (!hasSlots(slots)) watched.ratio = 0;
     else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;
@@ -214,12 +217,15 @@ export class HandOverMemory implements CopyMemory {
   }
 }
 
-/** Whether keys may be in two shards at once. */
+/** Whether the hand-over needs extra memory, because keys may be in two shards at once. */
 export function needsMemory({ handOver: { phase } }: HandOverPlan): boolean {
   return phase !== 'waiting' && phase !== 'over';
 }
 
-/** After the commit or abort, any shard may have strays (keys that it no longer owns). */
+/**
+ * The shards that need memory for a placement change. During the copy, these are the shards that receive keys. After
+ * the commit or abort, any shard may have strays (keys that it holds but doesn't own), so all of them count.
+ */
 function targetsOfPlacement(state: MetaState, { handOver }: HandOverPlan): GroupId[] {
   return state.shards
     .filter((shard) => takesPart(handOver, shard))

@@ -120,7 +120,10 @@ export class HaltedReplicas {
     lifecycle.reload(replica);
   }
 
-  /** A replica that was abandoned when a request was skipped may have applied that request. */
+  /**
+   * Marks abandoned replicas as suspect. An operator can skip a request without waiting for an unreachable replica, and
+   * that replica may have applied the request.
+   */
   onMap(): void {
     const { host, view } = this.deps;
     for (const { group, index, abandoned } of view.state.skipped ?? []) {
@@ -215,17 +218,20 @@ export class HaltedReplicas {
     // While the entry is in the leader's log, the successor would replay it instead of getting a snapshot.
     if (leader.firstIndex <= index) return this.requestCheckpoint(leader);
     if (checks.fenceHere(replica, `it failed to apply entry ${index}`)) {
-      // A fenced replica requests a successor when it gets a heartbeat, and the mark wakes a quiesced shard.
+      // A fenced replica requests a successor when it gets a heartbeat. A quiesced shard sends none, so wake it by
+      // appending a mark (an entry that changes nothing).
       this.deps.calls.ask(leader.leaderNode, 'mark', { group }, MARK_MS, () => undefined);
     } else if (record.state === 'halted') {
-      // A halted replica writes no checkpoints, so its log would grow without limit.
+      // The replica was fenced too often to be rebuilt again. Stop it, because a halted replica writes no checkpoints,
+      // so its log would grow without limit.
       record.state = 'parked';
       replica.stop();
     }
   }
 
   /**
-   * The log is truncated up to the older of two checkpoints. The mark gives an idle shard something new to checkpoint.
+   * Has the leader write a checkpoint, so that it can truncate its log. It truncates only up to the older of its two
+   * checkpoints. A mark is appended first, so that an idle shard has something new to checkpoint.
    */
   private requestCheckpoint({ group, replica, leaderNode }: ReplicaStatus): void {
     const { calls } = this.deps;

@@ -2,11 +2,11 @@
  * Creates and deletes this node's replicas, and keeps the meta group's record of each group's members accurate
  * (docs/decisions/0005-membership.md).
  *
- *   - Creation: A leader sends a heartbeat to a local replica that doesn't exist. If its id is above the tombstone, an
- *     empty replica is created. However, if the heartbeat's commit index shows that the replica has acknowledged
- *     entries, the replica did exist and was lost with the disk, so the node requests a successor from the leader. It
- *     does the same after the log lost batches, because a new leader doesn't yet know what was acknowledged
- *     (storage/log/lost-replicas.ts).
+ *   - Creation: A leader sends a heartbeat to a local replica that doesn't exist. If its id is above the group's
+ *     tombstone (the highest replica id that was deleted here), an empty replica is created. However, if the
+ *     heartbeat's commit index shows that the replica has acknowledged entries, the replica did exist and was lost with
+ *     the disk, so the node requests a successor from the leader. It also requests one if its log lost batches, because
+ *     a new leader doesn't yet know what was acknowledged (storage/log/lost-replicas.ts).
  *   - New shard: The map gains a shard with a replica on this node. The replica is written in the same batch as that
  *     map, so it is never created twice.
  *   - Retirement: The map no longer has a shard, so its replica is deleted.
@@ -101,7 +101,7 @@ export class Lifecycle {
   private readonly possibleRemovals = new Map<GroupId, PossibleRemoval>();
   /** Groups led by this node whose configuration hasn't been reported yet, with the time of the next report. */
   private readonly unreported = new Map<GroupId, MonoMs>();
-  /** For groups led by this node: the members according to the map, where those can't be correct. */
+  /** For groups led by this node: the members that the map lists, if that list must be wrong (see `isInvented`). */
   private readonly inventedMembers = new Map<GroupId, GroupMembers>();
   /** Groups whose replica is being created or deleted. */
   private readonly busy = new Set<GroupId>();
@@ -122,8 +122,8 @@ export class Lifecycle {
     if (this.busy.has(group)) return;
     const old = host.replica(group);
     if (to <= store.tombstoneOf(group)) {
-      // The replica was replaced by a successor, which is gone too. Without a message from this node, the replica would
-      // remain a member forever.
+      // The leader still counts a replica that this node has replaced, and the successor is gone too. Unless this node
+      // requests a new successor, the old replica would remain a member forever.
       if (old === null && message.type === 'heartbeat') this.askForSuccessor(group, message, from);
       return;
     }
@@ -232,8 +232,8 @@ export class Lifecycle {
   // ---- creation ---------------------------------------------------------------------------------------------------
 
   /**
-   * If the shard's members changed before this node learned of the shard, the leader creates the replica instead, as in
-   * a move.
+   * Creates this node's replica of a new shard. If the shard's members changed before this node learned of the shard,
+   * it does nothing. The leader's heartbeat then creates the replica, as in a move.
    */
   private createForNewShard(shard: MetaShard): void {
     const { host, store, logger, recover, onCreated } = this.deps;
@@ -268,8 +268,8 @@ export class Lifecycle {
   }
 
   /**
-   * Sent on behalf of the lost replica. That replica can't be recreated under the same id, because it would need to
-   * have the entries that it acknowledged.
+   * Requests a successor on behalf of a lost replica. That replica can't be recreated under the same id, because it
+   * would need to have the entries that it acknowledged.
    */
   private askForSuccessor(
     group: GroupId,
@@ -283,7 +283,8 @@ export class Lifecycle {
     const { store, logger, recover } = this.deps;
     this.busy.add(group);
     logger.info('replica created', { group, replica });
-    // The new replica's acknowledgments are in later batches, so no other node learns of it before this is durable.
+    // No need to wait until this is durable. The replica's acknowledgments go into later batches, so no other node
+    // learns of the replica before then.
     store.createGroup(group, replica, NO_CONFIGURATION);
     recover(freshGroup(group, replica, NO_CONFIGURATION), () => this.busy.delete(group));
   }
@@ -412,7 +413,7 @@ export class Lifecycle {
   private retireShards(): void {
     const retired = [...this.deps.host.all()].filter(({ group }) => isRetired(this.state, group));
     for (const { group } of retired) if (!this.busy.has(group)) this.delete(group);
-    // A replica that is being created or reloaded will appear later.
+    // Check again later if a replica is being created or reloaded, because it isn't in the host yet.
     this.isRetirementDue = this.busy.size > 0;
   }
 
@@ -487,9 +488,9 @@ function confirmsRemoval(known: GroupMembers, removal: PossibleRemoval): boolean
 }
 
 /**
- * Whether the meta group lists members that the group's leader doesn't know. That must be wrong, because the leader
- * always knows first. The exception is a group that was recovered from another replica, which shows as a large gap in
- * versions and ids.
+ * Whether the meta group lists members that the group's leader doesn't know. Such a list must be wrong, because the
+ * leader always learns of a change first. The exception is a group that was recovered from another replica, which shows
+ * as a large gap in versions or ids.
  */
 function isInvented(known: GroupMembers, configuration: Configuration): boolean {
   const ahead = known.configurationVersion - configuration.version;
@@ -505,7 +506,8 @@ function isInvented(known: GroupMembers, configuration: Configuration): boolean 
 }
 
 /**
- * After the report, a removed replica may delete its data, so the other replicas must be able to continue without it.
+ * Whether a majority of the voters has this configuration. It isn't reported before then, because the report lets a
+ * removed replica delete its data, and the other replicas must be able to continue without it.
  */
 function isKnownToMajority(replica: Replica, configuration: Configuration): boolean {
   const { followers } = replica.raft.status();

@@ -3,8 +3,8 @@
  * replicas, and proposes the share of each shard that it leads as that shard's budget. The meta group's leader collects
  * limits and usage from all nodes, and recomputes the shares.
  *
- * This normally happens slowly. When a shard is under memory pressure, and during a hand-over, each step runs at the
- * next poll.
+ * Reports and reallocations normally run seconds apart. When a shard is under memory pressure, and during a hand-over,
+ * each of these steps runs at the next poll.
  */
 import {
   ByteWriter,
@@ -57,8 +57,8 @@ const RETRY_MS = 2000;
  */
 const PRESSURE_MS = 3000;
 /**
- * A shard with placed keys is also under pressure if it is this full and has grown by this fraction of its budget since
- * its last report.
+ * A shard with placed keys is also under pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by
+ * `PRESSURE_GROWTH_RATIO` of its budget since its last report.
  */
 const PRESSURE_FULL_RATIO = 1 / 2;
 const PRESSURE_GROWTH_RATIO = 1 / 16;
@@ -105,7 +105,7 @@ export class Memory {
   private urgentUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
   private isHandingOver = false;
-  /** Memory used by a hand-over is returned in several steps, until this time. */
+  /** Reallocation stays urgent until this time, because the memory used by a hand-over is returned in several steps. */
   private handsOverUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
@@ -211,7 +211,7 @@ export class Memory {
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
-    // A new meta group leader has no reports yet.
+    // Also report when the meta group's leader changes, because a new leader has no reports yet.
     if (
       this.hasUpdate(nowMs) ||
       isUrgent ||
@@ -258,8 +258,8 @@ export class Memory {
   }
 
   /**
-   * Receives statistics from a shard's leader about which items are being read, so that the next leader doesn't evict
-   * them.
+   * Receives statistics from a shard's leader about which items are being read, so that this replica doesn't evict
+   * those items if it becomes the leader.
    */
   onAccessStats(group: GroupId, hashes: Uint32Array): void {
     const replica = this.deps.host.replica(group);
@@ -386,8 +386,8 @@ export class Memory {
 }
 
 /**
- * Estimates the memory used by strays and by evictable keys, assuming that strays resemble the shard's own keys. A
- * stray can move to disk, but is never evicted.
+ * Estimates the memory used by evictable keys and by strays (keys that the shard holds but doesn't own). It assumes
+ * that strays resemble the shard's own keys. A stray can move to disk, but is never evicted.
  */
 function partsOfCharge(
   machine: Machine,

@@ -32,7 +32,7 @@ const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
 
 /** Time between searches for a group that is due for a check, unless the last search found one. */
 const SEARCH_MS = 1_000;
-/** How long a replica may take to reach the index. */
+/** How long a replica may take to reach the log index at which it is checked. */
 const WAIT_MS = 5_000;
 /** Extra time allowed for a rehash, per item. This is several times what a slow-paced rehash takes. */
 const REHASH_MS_PER_ITEM = 0.2;
@@ -42,7 +42,9 @@ const ANSWER_MS = 1_000;
 /** If a shard's local replica is fenced more often than this, rebuilding it clearly doesn't help. */
 const FENCES_MAX = 3;
 const FENCES_WINDOW_MS = 86_400_000;
-/** The fractional parts of this number's multiples are spread evenly between 0 and 1. */
+/**
+ * Staggers the groups' first checks. The fractional parts of this number's multiples are spread evenly between 0 and 1.
+ */
 const GOLDEN_RATIO = 0.6180339887;
 
 export interface ReplicaChecksDeps {
@@ -57,7 +59,7 @@ export interface ReplicaChecksDeps {
 }
 
 export class ReplicaChecks {
-  /** When this node last checked each group, and the group that is being checked now. */
+  /** For each kind of check: when this node last checked each group, and the group that is being checked now. */
   private readonly checkedAtMs = { compare: new Map<GroupId, MonoMs>(), rehash: new Map<GroupId, MonoMs>() };
   private readonly running: Record<CheckKind, GroupId | null> = { compare: null, rehash: null };
   /** Groups in which this node found an odd replica. A group is removed once a check finds all replicas equal. */
@@ -178,7 +180,10 @@ export class ReplicaChecks {
     );
   }
 
-  /** A busy shard's replicas remember their hash at a mark. An idle group's replicas are all at its last index. */
+  /**
+   * Picks the log index at which to compare. A busy shard gets a mark, which is an entry at which each replica
+   * remembers its hash. An idle group needs no mark, because all its replicas are at its last index.
+   */
   private chooseIndex(replica: Replica, done: (index: LogIndex) => void): void {
     if (replica.group === META_GROUP || replica.raft.quiesced || !replica.serves) done(replica.appliedIndex);
     else this.deps.verifier.mark(replica.group, (_, mark) => done(mark?.index ?? replica.appliedIndex));
@@ -218,7 +223,8 @@ export class ReplicaChecks {
     isComplete: boolean,
   ): void {
     const { logger, events } = this.deps;
-    // Without a voter's response, there is nothing to compare against.
+    // A learner that is the only replica to respond doesn't count as inconsistent, because there is no voter to compare
+    // it with.
     const isFound =
       odd.some(({ isCorrupt }) => isCorrupt) || (odd.length > 0 && odd.length + soundVoters.length > 1);
     this.counter(kind, isFound ? 'inconsistent' : isComplete ? 'equal' : 'incomplete').inc();
@@ -289,7 +295,8 @@ export class ReplicaChecks {
     const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
     if (own === null) return;
     if (!hasBegun) return void this.fenceHere(leader, describeMismatch(own));
-    // The next leader must not count this replica when it decides whether another one can be fenced.
+    // Keep this replica from responding to checks. The next leader must not count it as healthy when deciding whether
+    // another replica can be fenced.
     verifier.audits.withheld.add(group);
     host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
       verifier.audits.withheld.delete(group);

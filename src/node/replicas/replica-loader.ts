@@ -106,7 +106,7 @@ export class ReplicaLoader {
       this.load({ ...recovered, replica }, next);
       return;
     }
-    // The group's leader knows the id, and will replace the replica after it next sends it a message.
+    // The group's leader knows the id, and replaces the replica after sending it the next message.
     logger.warn('skipping a replica whose id is unknown', { group });
     next();
   }

@@ -21,8 +21,8 @@ import type { Successor } from '../../storage/index.js';
 /** How many terms the lost replicas may have advanced without the survivor knowing. */
 const TERMS_APART = 2 ** 20;
 /**
- * How many elections can follow a recovery before its terms reach those of the next recovery. Leaders and coordinator
- * orders are compared by term.
+ * The gap between the terms of two histories (see `historyOf`). This many elections can follow a recovery before its
+ * terms reach those of the next recovery. That matters because leaders and coordinator orders are compared by term.
  */
 const TERMS_PER_HISTORY = 2 ** 8;
 

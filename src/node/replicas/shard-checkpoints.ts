@@ -31,9 +31,15 @@ const TIMEOUT_MS_MAX = 600_000;
 /** Time between checks of checkpoint ages. */
 const AGE_CHECK_MS = 5000;
 
-/** A checkpoint must save this multiple of its own cost at the next restart, because that restart may never happen. */
+/**
+ * A checkpoint is started by gain only if the time that it saves at the next restart exceeds this multiple of the time
+ * to write it. The margin is needed because that restart may never happen.
+ */
 const GAIN_MIN = 2;
-/** Checkpoints that are started to speed up a restart use at most one percent of the node's time. */
+/**
+ * After a checkpoint by gain, the node waits this multiple of its cost. Such checkpoints therefore use at most one
+ * percent of the node's time.
+ */
 const REST_PER_COST = 100;
 const GAIN_CHECK_MS = 1000;
 

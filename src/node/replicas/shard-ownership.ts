@@ -1,6 +1,7 @@
 /**
- * A node's part in hand-overs (docs/decisions/0110-hand-over.md). The shards that it leads follow the map and delete
- * their strays (keys they no longer own) without the coordinator, so a coordinator crash can't leave a shard sealed.
+ * A node's part in hand-overs (docs/decisions/0110-hand-over.md). Each shard that it leads adopts its key ownership
+ * from the map, and deletes its strays (keys that it no longer owns). Neither step needs the coordinator, so a
+ * coordinator crash can't leave a shard blocked in the middle of a hand-over.
  */
 import { ByteWriter, type MonoMs } from '../../base/index.js';
 import { CommandFlag, type Replica } from '../../group/index.js';
@@ -31,7 +32,10 @@ export class ShardOwnership {
 
   constructor(private readonly deps: ShardOwnershipDeps) {}
 
-  /** The map may come from an entry that is being applied, and commands must be submitted between event loop turns. */
+  /**
+   * Polls in the next event loop turn. The map may come from an entry that is still being applied, and no command may
+   * be submitted during that.
+   */
   onMap(): void {
     this.deps.timers.soon(() => this.poll());
   }

@@ -44,7 +44,7 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 const RETRY_MS = 2000;
 /** A prefix counts as full for this long after it rejected a write. */
 const FULL_MS = 60_000;
-/** All keys with such a prefix are in one slot. */
+/** Matches a prefix that contains a complete hash tag. All keys with such a prefix are in one slot. */
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
 export interface PrefixRulesDeps {
@@ -204,9 +204,11 @@ export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSl
 type ShardSlots = SlotRange & { readonly id: GroupId };
 
 /**
- * A shard's share of a limit is proportional to its slots, or is the whole limit if the prefix or a database is placed
- * there. Strays count toward a rule's usage. Until a hand-over finishes, its source therefore keeps its share, and its
- * target gets both shares.
+ * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. If the prefix or a whole
+ * database is placed in the shard, the shard gets the full limit.
+ *
+ * Strays (keys that a shard holds but doesn't own) count toward a rule's usage. Until a hand-over finishes, its source
+ * therefore keeps its share, and its target gets the source's share in addition to its own.
  */
 function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
   const open = openHandOver(state)?.handOver;
@@ -223,7 +225,7 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
   const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
   if (placed.some((placement) => prefix.startsWith(placement.prefix))) return 1;
   if (handOver === undefined || handOver.placements === null) return slotCountOf(slots) / SLOT_COUNT;
-  // After the commit, the previous placements are unknown, so any shard may have been the prefix's home.
+  // After the commit, the previous placements are unknown, so any shard may still hold the prefix's keys.
   const isComing = (placement: KeyPlacement): boolean =>
     hasSlot(slots, placement.slot) &&
     (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));

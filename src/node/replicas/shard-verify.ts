@@ -45,7 +45,7 @@ const ANSWER_MS = 1000;
 const TIMEOUT_MS_MAX = 600_000;
 /** Maximum marks per request. Another mark is appended if a replica no longer knows its hash at the index. */
 const ROUNDS_MAX = 3;
-/** Size of an index and its hash. */
+/** The size of one recorded log index with its hash. */
 const NOTE_BYTES = 16;
 
 type Answer<T> = (failure: ControlFailure | null, response: T | null) => void;
@@ -220,9 +220,9 @@ const AUDIT_MS_MAX = 600_000;
 const POLL_MS = 5;
 const SLICE_MS = 1;
 const PAUSE_MS = 2;
-/** Together, background checks use a twentieth of the node's time. */
+/** The pause after each slice of a background check. Together, such checks use a twentieth of the node's time. */
 const SLOW_PAUSE_MS = 19;
-/** A background check speeds up once this fraction of the items that it retains has been overwritten. */
+/** A background check speeds up once this fraction of the items in its point-in-time view has been overwritten. */
 const GARBAGE_SHARE_MAX = 0.1;
 /** Maximum steps per slice, regardless of the clock. A step takes at most a few tenths of a millisecond. */
 const SLICE_STEPS_MAX = 64;

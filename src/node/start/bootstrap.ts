@@ -6,10 +6,10 @@
  *   - Another server creates a cluster that includes this server.
  *   - It finds an existing cluster and joins it.
  *
- * Two concurrent inits create only one cluster. The bootstrap node includes only servers
- * that accept its claim, and a server accepts one claim at a time. If two bootstrap nodes claim each other, the one
- * with the lower instance id wins. Claims are kept in memory, so a restart forgets them. In that case, the cluster id
- * keeps the two clusters apart.
+ * Two concurrent inits create only one cluster. The server that creates a cluster (the bootstrap node) first sends a
+ * claim to each waiting server, and goes ahead only if all of them accept. A server accepts one claim at a time. If two
+ * bootstrap nodes claim each other, the one with the lower instance id wins. Claims are kept in memory, so a restart
+ * forgets them. If two clusters are created as a result, their different ids keep them apart.
  */
 import {
   correlationIdOf,
@@ -54,9 +54,11 @@ const HELLO_MS = 300;
 const CALL_MS = 2000;
 /** A claim expires after this time, on the assumption that its bootstrap node has died. */
 const CLAIM_MS = 15_000;
-/** The limits of `quorate init`. */
+/** The most replicas per shard that `quorate init` accepts. */
 const REPLICAS_MAX = 9;
-/** An init whose caller has disconnected must not block other inits forever. */
+/**
+ * The longest that an init may wait for servers. An init whose caller has disconnected must not block others forever.
+ */
 const WAIT_MS_MAX = 3_600_000;
 
 /** The cluster that a server creates automatically, without `init`. */
@@ -72,7 +74,9 @@ export function ownClusterOf({ single, storage, shards, replicas }: NodeSettings
 export interface UninitializedNodeDeps {
   readonly self: Instance;
   readonly join: readonly string[];
-  /** Created as soon as all servers in `join` are waiting for a cluster. If null, only `init` creates a cluster. */
+  /**
+   * The cluster to create as soon as all servers in `join` are waiting for one. If null, only `init` creates a cluster.
+   */
   readonly ownCluster: OwnCluster | null;
   /** The reason this server must not create a cluster, or null if it may. */
   readonly refusalToBootstrap: string | null;
@@ -349,7 +353,9 @@ export class UninitializedNode {
     return `expected ${nodes} nodes, but found only ${machines} (${instances.map((i) => i.addresses.grpc).join(', ')})`;
   }
 
-  /** Failed attempts are retried. */
+  /**
+   * Creates the cluster without `init`, once that is possible. It is called repeatedly, so failed attempts are retried.
+   */
   private createOwnCluster(): void {
     const { ownCluster, self, refusalToBootstrap } = this.deps;
     if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;

@@ -13,7 +13,7 @@ import type { ClusterNode } from '../cluster-node.js';
 import type { Membership } from '../cluster/node-identity.js';
 
 const ROUND_MS = 1000;
-/** When all members are up, agreement takes fewer rounds than this. */
+/** A missing agreement is reported only after this many polling rounds. When all members are up, it takes fewer. */
 const QUIET_ROUNDS = 3;
 
 type Members = Pick<ClusterNode, 'view' | 'book'>;
@@ -61,7 +61,7 @@ export class SecretKeeper {
     else this.draw(membership, isBootstrapNode ? 'agreed' : 'proposed', then);
   }
 
-  /** Runs rounds until the members agree on the secret. */
+  /** Polls the other members once a second, until they all agree on the secret. */
   agree(members: Members): void {
     const { authenticator, timers } = this.ports;
     const own = this.#secret;
@@ -88,7 +88,10 @@ export class SecretKeeper {
     return [...refusals, `the nodes haven't agreed on the cluster secret yet: ${next}`];
   }
 
-  /** An agreed secret ends the round immediately, so that a new node doesn't wait for a dead one. */
+  /**
+   * Runs one round, in which all other members are queried for their secrets. The round ends as soon as one of them
+   * returns an agreed secret, so that a new node doesn't wait for a dead node.
+   */
   private fetchAll(
     authenticator: NodeAuthenticator,
     { view, book }: Members,
@@ -149,7 +152,10 @@ function nextSecret(own: ClusterSecret, others: readonly (ClusterSecret | null)[
   return lowest === own ? own : { ...lowest, stage: own.stage };
 }
 
-/** A node that lost its file generates a new proposal, so two proposals may come from the same node. */
+/**
+ * Orders proposals by the id of the node that generated them, and then by key. Two proposals may come from the same
+ * node, because a node that lost its file generates a new one.
+ */
 function precedes(a: ClusterSecret, b: ClusterSecret): boolean {
   return a.drawnBy === b.drawnBy ? toHex(a.key) < toHex(b.key) : a.drawnBy < b.drawnBy;
 }

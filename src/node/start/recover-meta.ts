@@ -37,8 +37,9 @@ export type RecoveryPorts = Pick<
 >;
 
 /**
- * Each recovery's number exceeds the previous one by 1 to HISTORY_STEPS_MAX. The step depends on a random number and
- * the node id, so that two nodes that are recovered independently get different numbers.
+ * Each recovery starts a new history of the cluster state, whose number is 1 to HISTORY_STEPS_MAX higher than the
+ * previous one. The step depends on a random number and the node id, so that two nodes that are recovered independently
+ * get different numbers.
  */
 const NODE_ID_BUCKETS = 64;
 const HISTORY_STEPS_MAX = 64 * NODE_ID_BUCKETS;
@@ -96,7 +97,7 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
     if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
     const members = [...membersOf(membership, group, reportOf), ...unknownReplicasOf(membership, found)];
-    // The local replica counts, because it only needs to be started.
+    // The local replica counts toward the quorum, because its node only needs to be started.
     const quorum = quorumOf(members);
     if (quorum !== null) {
       const names = quorum.map(({ name }) => name).join(', ');

@@ -27,7 +27,7 @@ export class ClusterMember {
   readonly urls: NodeUrls;
   /** 0 until the cluster is created. */
   id: NodeId = 0;
-  /** Members with the same number can reach each other. */
+  /** The member's side of the partition. Members on the same side can reach each other. */
   side = 0;
   /** The node's most recent shard map. */
   map: RoutingMap | null = null;

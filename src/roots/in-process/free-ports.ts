@@ -52,7 +52,7 @@ function listenOn(port: number): Promise<Server | null> {
   const server = createServer((socket) => socket.destroy()).unref();
   return new Promise((resolve) => {
     server.on('error', () => resolve(null));
-    // Otherwise, `node:cluster` workers would share the port.
+    // Without `exclusive`, `node:cluster` workers would share the port.
     server.listen({ host: HOST, port, exclusive: true }, () => resolve(server));
   });
 }

@@ -125,7 +125,10 @@ export class Lifetime {
     return this.ending;
   }
 
-  /** Closes a file only after its last write, because another file could reuse its descriptor. */
+  /**
+   * Waits for work in progress before it closes anything. If a file were closed before its last write, another file
+   * could reuse its descriptor and get that write.
+   */
   private async closeAll(): Promise<void> {
     await Promise.resolve(); // let the node's current callback return first
     if (this.workCount > 0) await new Promise<void>((resolve) => (this.onIdle = resolve));

@@ -26,7 +26,10 @@ import type { TestClock, TestCluster, TestClusterOptions, TestNode } from './tes
 const NODES_MAX = 9;
 const SHARDS_MAX = 256;
 
-/** The data doesn't have to survive a machine crash, and the test needs the memory and disk more than the nodes do. */
+/**
+ * A test's data doesn't have to survive a machine crash, and the nodes should leave most memory and disk space to the
+ * test.
+ */
 const DEFAULT_SETTINGS = {
   log: { sync: false },
   raft: { diskStallMs: 60_000 }, // all nodes share one disk, so a different leader wouldn't help
@@ -255,7 +258,10 @@ export class LocalCluster implements TestCluster {
     if (this.closing !== null) throw new QuorateError('UNAVAILABLE', 'the test cluster is closed');
   }
 
-  /** A node that was removed from its cluster also stops, but the test asked for that. */
+  /**
+   * Throws if a node had a fatal error. A node that stopped because it was removed doesn't count, because the test
+   * asked for the removal.
+   */
   private checkNoFailure(): void {
     for (const { failure } of this.members)
       if (failure !== null && failure.code !== 'NODE_REMOVED') throw failure;

@@ -1,6 +1,6 @@
 /**
  * Reads the settings of an in-process node. They come only from the application, because the environment and
- * quorate.yaml may be meant for another node. Nothing is stored in the data directory.
+ * quorate.yaml may be meant for another node. Unlike a server's flags, they aren't stored in the data directory.
  */
 import { QuorateError } from '../../base/index.js';
 import { flattenSettings, loadSettings, tlsOfListener, tlsOfResp } from '../../settings/index.js';

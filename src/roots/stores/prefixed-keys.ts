@@ -38,7 +38,9 @@ export async function* keysOf(cache: CacheClient, prefix: string): AsyncGenerato
   for await (const key of cache.scan({ prefix, order: 'none' })) yield key.slice(prefix.length);
 }
 
-/** Like `keysOf`, but with values. Skips keys that aren't strings or are deleted during the scan. */
+/**
+ * Like `keysOf`, but with values. Skips keys whose values aren't strings, and keys that are deleted during the scan.
+ */
 export async function* entriesOf(cache: CacheClient, prefix: string): AsyncGenerator<[string, string], void> {
   const page: string[] = [];
   async function readPage(): Promise<[string, string][]> {

@@ -8,7 +8,7 @@ import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } 
 /** A rule's setting is named with this prefix, followed by the rule's pattern. */
 export const RULE_SETTING = 'rule:';
 export const RULES_MAX = 128;
-/** Follows from the meta group's limit on the length of a setting's name. */
+/** The maximum length of a prefix. It follows from the meta group's limit on the length of a setting's name. */
 const PREFIX_LENGTH_MAX = 58;
 const TTL_MS_MAX = 3650 * 86_400_000;
 const BYTES_MIN = 1024;
@@ -126,7 +126,8 @@ export interface RuleReport extends PrefixRule {
   /** The number of shards that rejected a write because of this rule within the last minute. */
   readonly fullShards: number;
   /**
-   * The highest fraction of its share of the limits (memory plus disk) that any one shard uses. 0 if there is no limit.
+   * How full the fullest shard is, as a fraction of that shard's share of the limits (memory plus disk). 0 if there is
+   * no limit.
    */
   readonly fullestShardRatio: number;
 }
