@@ -18,7 +18,7 @@ process.stdout.on('error', () => (hasReader = false));
 process.stderr.on('error', () => undefined);
 
 let connected: Promise<ControlClient> | null = null;
-/** Null if TLS isn't used. */
+/** The client's TLS certificates, or null if TLS isn't used. */
 let certificates: Certificates | null = null;
 /** The `authorization` header. Empty if the command doesn't log in. */
 let authorization = '';
@@ -62,7 +62,7 @@ async function readPage(address: string, page: string): Promise<string | null> {
 
 const loadPlatform = () => import('./adapters/platform/index.js');
 
-/** The contexts file, in the user's configuration directory by default. */
+/** Returns the path of the CLI's contexts file, which is in the user's configuration directory by default. */
 async function findContextsFile(): Promise<string | null> {
   const folder = (await loadPlatform()).userConfigFolder();
   return process.env['QUORATE_CONTEXTS'] || (folder && path.join(folder, 'quorate', 'contexts.json'));

@@ -57,7 +57,7 @@ export function checkFunction(name: string, given: unknown): void {
   if (typeof given !== 'function') throw invalidArgument(name, given, 'a function');
 }
 
-/** The first choice is the default. */
+/** Returns `given` if it is one of the choices, or the first choice if it is undefined. Throws INVALID_ARGUMENT. */
 export function readChoice<const Choice extends string>(
   name: string,
   given: unknown,

@@ -1,6 +1,6 @@
 /**
- * Reads and writes keys in all databases in large batches, for the commands that copy data. It isn't part of the SDK's
- * public API.
+ * Reads and writes keys in all databases in large batches, for the CLI commands that copy data. It isn't part of the
+ * SDK's public API.
  *
  * A batch is a single-shard transaction, so it is routed to the leader and applied at most once, like any SDK call.
  * Each batch includes the cluster ID, so a new cluster at the same addresses is never mistaken for the old one.
@@ -50,14 +50,18 @@ const BATCH_BYTES_MAX = 512 * 1024;
 const PAGE_KEYS = 2000;
 /** The first read is small, because the size of the values is still unknown. */
 const FIRST_READ_KEYS = 16;
-/** Larger values are always written in pieces (docs/decisions/0075-large-values-in-copies.md). */
+/** Values above this size are always written in pieces (docs/decisions/0075-large-values-in-copies.md). */
 const WHOLE_VALUE_BYTES_MAX = 8 * 1024 * 1024;
 const WRITE_PIECE_BYTES_MAX = 4 * 1024 * 1024;
 const WRITE_PIECE_BYTES_MIN = 1024;
-/** Fits into the smallest allowed `limits.grpcMessageBytesMax`. */
+/**
+ * The bytes to read per request. A response of this size fits into the smallest allowed `limits.grpcMessageBytesMax`.
+ */
 const READ_PIECE_BYTES = 512 * 1024;
 const PIECEWISE_READS_MAX = 8;
-/** A staging key that a crashed writer leaves behind expires after this time. */
+/**
+ * A large value is assembled under a temporary staging key. If the writer crashes, that key expires after this time.
+ */
 const STAGING_TTL_MS = 600_000;
 
 /** No collection has an element with this index. */
@@ -69,7 +73,7 @@ type TransactionFields = Parameters<typeof TRANSACTION_COMPARISONS.encode>[0];
 interface Range extends ValueRange {
   /** The length of the whole string, or of the collection's piece. */
   readonly length: number;
-  /** 0 if the key doesn't exist. */
+  /** The key's version, or 0 if the key doesn't exist. */
   readonly version: number;
   readonly expiresAtMs: number;
 }
@@ -84,8 +88,9 @@ interface Staged {
 }
 
 /**
- * The contents of a key. A collection has one state for each of its pieces (base/elements.ts). The pieces arrive in
- * order and share one `key` object, which distinguishes them from the pieces of another copy of the same key.
+ * The contents of a key. A collection is read in pieces (base/elements.ts), and has one `KeyState` per piece. The
+ * pieces arrive in order. They all share the same `key` object, so they can't be confused with the pieces from another
+ * read of the same key.
  */
 export interface KeyState {
   readonly database: number;
@@ -114,11 +119,11 @@ export interface ShardSlots {
 /** Each call uses the client's default deadline, and rejects with the same errors as other SDK calls. */
 export class BulkClient {
   private readonly deps: ClientDeps;
-  /** Adapts to the size of the most recently read values. */
+  /** How many keys to read per request. It adapts to the size of the most recently read values. */
   private readKeysMax = FIRST_READ_KEYS;
   private clockOffsetMs = 0;
   private stagedCount = 0;
-  /** Indexed by the `key` object that the collection's states share. */
+  /** The partly written collections, indexed by the `key` object that a collection's states share. */
   private readonly staged = new Map<Uint8Array, Staged>();
 
   /**
@@ -172,7 +177,8 @@ export class BulkClient {
 
   /**
    * Yields one database's keys in these slots, page by page. A key that exists during the whole scan is returned
-   * exactly once, even if it moves. A placement may move keys between two scans, so use `ALL_SLOTS` to get all keys.
+   * exactly once, even if it moves to another shard. To get all keys, use one scan of `ALL_SLOTS`. Several scans of
+   * smaller ranges could miss keys, because a placement may change a key's slot between the scans.
    */
   keysOf(
     slots: SlotRange,
@@ -237,7 +243,7 @@ export class BulkClient {
   /**
    * Writes these states, and returns the keys that the cluster rejected. If a key appears twice, the later state wins.
    * `writer` is the token in the cluster's `readOnly` setting, or 0 to write as an ordinary client. Rejects with
-   * READ_ONLY if a shard has a different writer.
+   * READ_ONLY if a shard's setting has a different token.
    */
   async write(states: readonly KeyState[], writer = 0): Promise<RejectedKey[]> {
     const groups = groupBy(states, ({ key, database }) => this.shardOf(key, database) * 256 + database);
@@ -255,8 +261,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns, for each shard, whether it is read-only with this writer. A shard applies a change to the setting within a
-   * second.
+   * Returns, for each shard, whether it is read-only and accepts this `writer` token. A change to the `readOnly`
+   * setting reaches a shard within a second.
    */
   hasWriter(writer: number): Promise<boolean[]> {
     return inAllShards(this.deps, ({ firstSlot }) =>
@@ -265,8 +271,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns an unopened stream of the changed keys in all databases. Shards without a position start at the current
-   * time.
+   * Returns an unopened stream of the changed keys in all databases. For a shard that isn't in `positions`, the stream
+   * reports only new changes.
    */
   changes(positions: Map<GroupId, PositionMessage>, owner: WatchStreamOwner): WatchStream {
     const all = {
@@ -283,9 +289,9 @@ export class BulkClient {
    * Yields the keys' current contents one response at a time, so the values don't all have to fit in memory. It works
    * best if the keys are in one shard.
    *
-   * A key is skipped and passed to `onChanging` if it is a string that is too large for one response and changes during
-   * every attempt to read it. The same happens to a collection if the leader never retains one version of it for long
-   * enough.
+   * A value that is too large for one response is read in several requests, which must all see the same version. If
+   * that fails in every attempt, the key is skipped and passed to `onChanging`. This happens to a string that keeps
+   * changing, and to a collection whose version the leader doesn't retain for long enough.
    */
   async *readInShard(
     database: number,
@@ -311,8 +317,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns null if the values are too large for one response. `largeKeys` have no state yet, because each needs
-   * several responses.
+   * Reads the keys together. Returns null if their values are too large for one response. The keys in `largeKeys`
+   * aren't in `states`, because each of them needs several responses.
    */
   private async readBatch(
     database: number,
@@ -344,8 +350,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns null if the value changed during every attempt. A string's ranges are requested together, so they usually
-   * have the same version.
+   * Reads a value that needs several responses. Returns null if the value changed during every attempt. All byte ranges
+   * of a string are requested at once, so they usually come from the same version.
    */
   private async readLarge(database: number, key: Uint8Array): Promise<KeyState[] | null> {
     for (let [attempt, count] = [0, 1]; attempt < PIECEWISE_READS_MAX; attempt++) {
@@ -356,7 +362,7 @@ export class BulkClient {
       }));
       const answers = await Promise.all(wanted.map((fields) => this.readRanges([key], fields)));
       const ranges: Range[] = [];
-      // A node drops responses while it has too many waiting to be sent.
+      // A node drops responses while it has too many waiting to be sent, so read any missing range again.
       for (const [i, fields] of wanted.entries())
         ranges.push(answers[i]?.[0] ?? (await this.readRange(key, fields)));
       const [first] = ranges as [Range];
@@ -410,8 +416,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns null if the results are too large for one response. Keys that were in one shard may have moved to several
-   * by now.
+   * Reads the keys with one transaction per shard, because keys that were in one shard may have moved apart by now.
+   * Returns null if the results are too large for one response.
    */
   private async readKeys<T>(
     keys: readonly Uint8Array[],
@@ -469,7 +475,7 @@ export class BulkClient {
       }
       return converted;
     }).catch((error: unknown) => {
-      // Large values can exceed the request's work budget.
+      // Large values can exceed the server's limit on the work that one request may do.
       if (isTooLarge(error)) return null;
       throw error;
     });
@@ -496,7 +502,10 @@ export class BulkClient {
     }
   }
 
-  /** Tries smaller and smaller pieces, because the client doesn't have the nodes' `limits.valueBytesMax`. */
+  /**
+   * Writes one key. After TOO_LARGE it retries with smaller and smaller pieces, because the client doesn't know the
+   * nodes' `limits.valueBytesMax`.
+   */
   private async writeOne(state: KeyState, writer: number): Promise<void> {
     if (isPartial(state)) return this.writePiece(state, writer);
     if (state.piece !== undefined) return this.writeWhole([state], writer);
@@ -521,7 +530,10 @@ export class BulkClient {
     await this.apply(firstKey, { database, writer, pieceKinds }, stepsOf(batch));
   }
 
-  /** For a collection with several pieces, the key itself changes only when the last piece is written. */
+  /**
+   * Writes one of a collection's several pieces. The pieces go to a staging key, and the key itself changes only when
+   * the last piece is written.
+   */
   private async writePiece(state: KeyState, writer: number): Promise<void> {
     const { database, key } = state;
     const { isFirst, isLast } = state.piece as PiecePosition;
@@ -543,7 +555,7 @@ export class BulkClient {
         if (staged.version === STAGING_LOST) throw stagingLost();
       }
     } catch (error) {
-      // A new placement may have moved the key to a different shard than its pieces.
+      // A new placement may have moved the key away from its staging key's shard.
       const isApart = this.shardOf(key, database) !== this.shardOf(staged.key, database);
       if (isRejection(error) && !isApart) staged.error = error;
       else {
@@ -563,7 +575,9 @@ export class BulkClient {
     return encodeUtf8(`${hashTagOf(this.placements.slotOf(database, key))}quorate-import:${unique}`);
   }
 
-  /** Builds the value under a staging key in the same slot and then renames it, so the key never holds a partial value. */
+  /**
+   * Builds the value under a staging key in the same slot and then renames it, so the key never holds a partial value.
+   */
   private async writeInPieces(
     state: KeyState,
     value: Uint8Array,

@@ -212,7 +212,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     this.commands = new CommandCalls(deps, this.onCommand);
   }
 
-  /** For inspect-key.ts and bulk-client.ts. */
+  /** Gives inspect-key.ts and bulk-client.ts access to the client's internals. */
   static depsOf(client: CacheClient): ClientDeps {
     return (client as ConnectedClient).deps;
   }
@@ -227,7 +227,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return super.delete(key, options);
   }
 
-  /** Orders a write after earlier `getOrLoad` calls on the key. Those calls only use string keys. */
+  /**
+   * Makes sure that a write is ordered after earlier `getOrLoad` calls on the key. A key given as bytes is skipped,
+   * because `getOrLoad` doesn't accept such keys.
+   */
   private onWrite(key: Key): void {
     if (typeof key === 'string') this.namespaces.withoutPrefix.onWrite(key);
   }

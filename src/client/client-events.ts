@@ -20,7 +20,9 @@ export interface ClientEventMap {
   available: { readonly shard: number };
   /** A call to the cluster finished. `error` is undefined if it succeeded. */
   call: { readonly operation: string; readonly durationMs: number; readonly error: unknown };
-  /** A namespace was read. `near` is a hit in the near cache, and `stale` means that an old value was returned. */
+  /**
+   * A key in a namespace was read. `near` is a hit in the near cache, and `stale` means that an old value was returned.
+   */
   read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
   /** A loader finished. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
@@ -37,7 +39,7 @@ interface KeyEvent {
   readonly key: string;
 }
 
-/** Works with `console`, pino and winston. */
+/** Receives the client's log messages. You can pass `console`, or a pino or winston logger. */
 export interface ClientLogger {
   info(message: string): void;
   warn(message: string): void;

@@ -18,7 +18,10 @@ import { PENDING_COUNT_LIMIT } from './dispatch/operation-table.js';
 export interface ConnectOptions extends LoginOptions {
   /** The gRPC addresses of one or more nodes, as `HOST:PORT`. The client discovers the other nodes. */
   readonly endpoints: readonly string[];
-  /** Identifies this client in the console's client list and in the slow log. 1 to 128 printable ASCII characters, no spaces. */
+  /**
+   * Identifies this client in the console's client list and in the slow log. 1 to 128 printable ASCII characters, no
+   * spaces.
+   */
   readonly name?: string;
   /** The timeout for `connect`, and the default for every call. Default 5 s, maximum 1 day. */
   readonly deadline?: Duration;
@@ -34,8 +37,8 @@ export interface ConnectOptions extends LoginOptions {
   /** Encrypts all connections. `true` trusts the CAs built into Node.js. Default: no encryption. */
   readonly tls?: boolean | ClientTlsOptions;
   /**
-   * Makes `connect` resolve immediately, even if the cluster is down. Calls wait for it until their deadlines. Default
-   * false.
+   * Makes `connect` resolve immediately, even if the cluster is down. Calls then wait for the cluster until their
+   * deadlines. Default false.
    */
   readonly lazy?: boolean;
   /** Makes calls fail immediately with UNAVAILABLE while their shard is known to be unavailable. Default true. */
@@ -97,8 +100,8 @@ export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
   readonly consistency?: Consistency;
   /**
-   * How old the value may be. It requires `consistency: 'stale'`. Default 10 s (set by the server), maximum 1 day. With
-   * `'any'`, a replica returns whatever it has, even while its shard has no leader.
+   * The maximum age of the value, for reads with `consistency: 'stale'`. Default 10 s (set by the server), maximum 1
+   * day. With `'any'`, a replica returns whatever it has, even while its shard has no leader.
    */
   readonly maxStaleness?: Duration | 'any';
 }
@@ -237,7 +240,7 @@ export function readTlsOptions(tls: unknown): { ca?: string; cert?: string; key?
 /** Throws INVALID_ARGUMENT. The message leaves out the value, because it may be a private key. */
 function readPathOrPem(name: string, given: unknown): string {
   const text = isBytes(given) ? decodeUtf8(given) : typeof given === 'string' ? given : '';
-  // OpenSSL writes comments before the first block.
+  // Skip the comments that OpenSSL writes before the first PEM block.
   const begin = text.indexOf('-----BEGIN');
   if (begin >= 0) return text.slice(begin);
   if (typeof given === 'string' && given !== '') return given;

@@ -1,6 +1,6 @@
 /**
- * Level 7: the SDK. `connectWith` creates a client from ports, and src/sdk.ts supplies the real ports. It contains no
- * server code.
+ * Level 7: the SDK. `connectWith` creates a client from ports (interfaces for the clock, timers and transport), and
+ * src/sdk.ts supplies the real implementations. This folder contains no server code.
  */
 export {
   BulkClient,

@@ -13,7 +13,7 @@ import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-cod
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
-/** The maximum number of reads for a missing key that keeps being rewritten. */
+/** How often a key is read at most, if it keeps changing during the inspection. */
 const READS_MAX = 4;
 
 export interface InspectedKey {
@@ -22,11 +22,11 @@ export interface InspectedKey {
   /** gRPC addresses from the client's shard map. `leader` is empty if the leader is unknown. */
   readonly leader: string;
   readonly replicas: readonly string[];
-  /** Null if the key doesn't exist. */
+  /** What is stored under the key, or null if the key doesn't exist. */
   readonly stored: StoredKey | null;
-  /** Null unless the value has an SDK envelope. */
+  /** The contents of the value's SDK envelope, or null if it has no envelope. */
   readonly entry: InspectedEntry | null;
-  /** Null if the key exists, or if its history wasn't requested. */
+  /** Why the key is missing. Null if the key exists, or if its history wasn't requested. */
   readonly removal: Removal | null;
 }
 
@@ -59,7 +59,7 @@ export interface InspectedTag {
   readonly state: TagState['state'];
   /** The key of the tag's marker. */
   readonly marker: string;
-  /** What happened to the marker. Set if the state is `hard` and the history was requested. */
+  /** What happened to the marker. Set only if the tag was invalidated (state `hard`) and the history was requested. */
   readonly removal: Removal | null;
 }
 
@@ -69,7 +69,7 @@ export interface Removal {
    * SWAPDB, or that the key changed too often during the inspection.
    */
   readonly cause: 'deleted' | 'expired' | 'evicted' | 'cleared' | 'no_trace' | 'unknown';
-  /** The shard's version at that change, or null if the feed has no such change. */
+  /** The shard's version at the time of the removal, or null if the change feed has no record of the removal. */
   readonly version: number | null;
   /** Whether the feed shows that the key existed. A `cleared` event alone doesn't prove that. */
   readonly hasExisted: boolean;
@@ -123,8 +123,8 @@ async function readWithHistory(
     if (stored !== null) return { stored, removal: null };
     const { removal, writtenAt } = await readHistory(cache, key);
     if (writtenAt === null) return { stored, removal };
-    // The key was missing although this write was its last change. So it has expired, and the shard hasn't removed it
-    // yet.
+    // The key was read as missing after this write, and has had no change since. So it has expired, and the shard
+    // hasn't removed it yet.
     if (writtenAt === earlierWrite)
       return { stored, removal: { cause: 'expired', version: null, hasExisted: true } };
     earlierWrite = writtenAt;
@@ -170,7 +170,7 @@ function historyAfter(history: History, { type, version }: WatchEvent<unknown>):
   const { removal, writtenAt } = history;
   if (type === 'set' || type === 'touched') return { removal, writtenAt: version };
   const hasExisted = writtenAt !== null || (type !== 'cleared' && type !== 'resync');
-  // A clear doesn't explain a key that was already gone, or may have been.
+  // A clear isn't the cause if the key was already gone before it, or may have been.
   const wasGone = writtenAt === null && (removal.hasExisted || removal.cause === 'unknown');
   if (type === 'cleared' && wasGone) return history;
   return { removal: { cause: type === 'resync' ? 'unknown' : type, version, hasExisted }, writtenAt: null };
@@ -207,7 +207,7 @@ async function inspectEntry(
 
 async function removalOfMarker(cache: CacheClient, marker: string): Promise<Removal> {
   const { removal } = await readWithHistory(cache, marker);
-  // If there is no removal, a later entry has recreated the marker.
+  // If `removal` is null, the marker exists because a later entry recreated it. Look up the earlier removal instead.
   return removal ?? (await readHistory(cache, marker)).removal;
 }
 

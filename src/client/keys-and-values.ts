@@ -21,8 +21,8 @@ import { invalidArgument } from './arguments.js';
 export type Key = string | Uint8Array;
 
 /**
- * A string, number, bigint, boolean, null, `Uint8Array`, `Date`, `Map` or `Set`, or an array or plain object that contains them.
- * Instances of other classes are rejected with INVALID_ARGUMENT.
+ * A string, number, bigint, boolean, null, `Uint8Array`, `Date`, `Map` or `Set`, or an array or plain object that
+ * contains them. Instances of other classes are rejected with INVALID_ARGUMENT.
  */
 export type Value = Uint8Array | string | number | bigint | boolean | object | null;
 
@@ -143,15 +143,18 @@ const tagNumbers = new Uint32Array(SLOT_COUNT);
 let tagsTried = 0;
 
 /**
- * A hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a specific shard.
- * All client versions must find the same tag, because they share these keys.
+ * Returns a hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a
+ * specific shard. All client versions must find the same tag, because they share these keys.
  */
 export function hashTagOf(slot: Slot): string {
   while (tagNumbers[slot] === 0) tagNumbers[slotOfKey(encodeUtf8(String(++tagsTried)))] ||= tagsTried;
   return `{${tagNumbers[slot]}}`;
 }
 
-/** A held lock's value starts with this prefix and random digits that identify the owner. An election adds ` TOKEN NAME`. */
+/**
+ * A held lock's value starts with this prefix and random digits that identify the owner. An election appends the
+ * fencing token and the leader's name, each after a space.
+ */
 const OWNER_PREFIX = 'held by ';
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 const RANDOM_BYTES = 16;

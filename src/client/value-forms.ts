@@ -1,4 +1,7 @@
-/** Converts values to stored bytes and back, by default or in the form that `as` selects (docs/decisions/0119-sdk-values.md). */
+/**
+ * Converts values to stored bytes and back, by default or in the form that `as` selects
+ * (docs/decisions/0119-sdk-values.md).
+ */
 import { isBytes, QuorateError } from '../base/index.js';
 import {
   decodeBareValue,

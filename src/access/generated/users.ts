@@ -24,7 +24,7 @@ export interface User {
   readonly name: string;
   readonly isEnabled: boolean;
   readonly acceptsAnyPassword: boolean;
-  /** All passwords of a user share one salt and cost, so that a login needs only one scrypt. */
+  /** All of a user's passwords share one salt and cost, so that a login has to compute only one scrypt hash. */
   readonly salt: string;
   readonly cost: number;
   readonly passwordHashes: readonly string[];
@@ -81,7 +81,7 @@ export const USER: pb.MessageType<User> = /* @__PURE__ */ pb.messageType({
 
 export interface Token {
   readonly name: string;
-  /** SHA-256. A token is too long to guess, so it needs no slow hash. */
+  /** The token's SHA-256 hash. A token is too long to guess, so it needs no slow hash. */
   readonly hash: string;
   readonly expiresMs: number;
 }

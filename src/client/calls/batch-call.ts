@@ -1,9 +1,11 @@
 /**
- * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). Items are passed to the dispatcher only
- * as earlier items complete, so a million items neither stall the event loop nor fill the heap. Each shard has its own
- * share of the window, so an unavailable shard doesn't delay the others.
+ * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). Only a limited number of items, called the
+ * window, is passed to the dispatcher at a time. More items follow as earlier items complete, so a million items
+ * neither stall the event loop nor fill the heap. Each shard has its own share of the window, so an unavailable shard
+ * doesn't delay the others.
  *
- * The batch still keeps its place in the call order, because `submitBefore` is called for each later operation.
+ * A later call can't overtake the items that are still waiting, because `submitBefore` first submits the items with the
+ * same keys.
  */
 import {
   count,
@@ -97,7 +99,10 @@ export class BatchCall<T> {
     this.takeAll((item) => this.submit(item));
   }
 
-  /** Submits the items that must precede this later operation. A scan depends on all keys in its shard. */
+  /**
+   * Submits the waiting items that must run before this later call, which are the items with the same keys. Before a
+   * scan, it submits all items, because a scan may see any key.
+   */
   submitBefore({ kind, key, otherKeys }: Call<unknown>): void {
     if (kind === OperationKind.scan) return this.submitAll();
     for (const one of [key, ...otherKeys]) {
@@ -142,7 +147,7 @@ export class BatchCall<T> {
     if (waiting.count === 0) this.deps.onDrained();
   }
 
-  /** Refills the windows once for all responses in one turn of the event loop. */
+  /** Refills the shards' windows once per turn of the event loop, instead of after every response. */
   private scheduleFill(): void {
     if (this.isFillScheduled || this.waiting.count === 0) return;
     this.isFillScheduled = true;

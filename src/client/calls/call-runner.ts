@@ -2,8 +2,8 @@
  * Turns calls into promises. It passes each call to the dispatcher with its deadline and signal, and reports it to
  * circuit breakers, traces and listeners.
  *
- * Closures are created in separate methods, because V8 allocates a closure's scope whenever the enclosing function is
- * called.
+ * Closures are created in separate methods to keep the common path cheap. V8 allocates a closure's scope whenever the
+ * enclosing function is called, even if the closure isn't created.
  */
 import type { QuorateError } from '../../base/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
@@ -56,7 +56,8 @@ export class CallRunner {
   }
 
   /**
-   * Like `run`, for a call that is already built. The most frequent methods use this and `refuse` to avoid a closure.
+   * Like `run`, for a call that is already built. The most frequently used client methods call `start` and `refuse`
+   * directly, which saves the `make` closure.
    */
   start<T>(name: string, options: CallOptions | undefined, call: Call<T>): Promise<T> {
     const span = this.deps.tracer?.begin(name) ?? null;
@@ -122,8 +123,8 @@ export class CallRunner {
   }
 
   /**
-   * Runs a call that affects all keys, after all earlier calls and before all later ones. Its operations must carry
-   * this `barrier`.
+   * Runs a call that affects all keys, after all earlier calls and before all later ones. `work` must set the `barrier`
+   * that it receives on each of its operations.
    */
   runAsBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     for (const earlier of this.batchCalls) earlier.submitAll();
@@ -151,8 +152,8 @@ export class CallRunner {
   }
 
   /**
-   * Fails in the next turn of the event loop, so that a caller that retries in a loop can't keep the breaker from
-   * closing.
+   * Fails the call in the next turn of the event loop. Otherwise, a caller that retries in a loop would block the event
+   * loop, and the breaker could never close.
    */
   private failSoon(call: Call<unknown>, error: QuorateError): void {
     this.deps.timers.soon(() => call.onFailure(error));

@@ -6,10 +6,16 @@ import type { ManyOptions } from '../client-options.js';
 import { encodeKey, type Key } from '../keys-and-values.js';
 import { PROGRESS_ITEMS, unwrapAll, type ItemResult } from './batch-call.js';
 
-/** Keeps a large batch well below the client's default limit on pending calls. */
+/**
+ * How many keys are processed at a time. This keeps a large batch well below the client's default limit on pending
+ * calls.
+ */
 const CHUNK_ITEMS = 5000;
 
-/** The first chunk starts synchronously, so it keeps its order with later calls. Rejects with `BatchError`. */
+/**
+ * Calls `run` for each key, one chunk of keys at a time. The first chunk starts synchronously, so later calls can't
+ * overtake it. Rejects with `BatchError`.
+ */
 export async function runForEachKey<T>(
   { events }: ClientDeps,
   keys: readonly Key[],
@@ -24,7 +30,7 @@ export async function runForEachKey<T>(
     try {
       results[index] = { ok: true, value: await run(index) };
     } catch (error) {
-      // Any other error is the reason of an abort signal.
+      // An error that isn't a `QuorateError` is an abort signal's reason, and rejects the whole call.
       if (!QuorateError.is(error)) throw error;
       results[index] = { ok: false, error };
       failed++;

@@ -37,8 +37,8 @@ export function beforeDeadline<T>(
 }
 
 /**
- * For calls that may take much longer than the client's default deadline. An explicit deadline covers the whole call.
- * Without one, each step gets the default.
+ * Returns the options for the steps of a call that may take much longer than the client's default deadline. If the
+ * caller passed a deadline, it covers the whole call. Otherwise each step gets the default deadline.
  */
 export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | undefined): CallOptions {
   return options?.deadline === undefined ? callOptionsOf(options) : sharedDeadline(deps, options);
@@ -60,7 +60,9 @@ export class Polling {
     this.endsAt = deps.clock.monoMs() + waitMs;
   }
 
-  /** For a call with a `wait` option. An explicit deadline also limits the wait. */
+  /**
+   * Creates the polling for a call with a `wait` option. If the caller passed a deadline, that also limits the wait.
+   */
   static of(deps: ClientDeps, waitMs: number, options: CallOptions | undefined): Polling {
     const deadlineMs = options?.deadline === undefined ? Infinity : deps.runner.timeoutOf(options);
     return new Polling(deps, Math.min(waitMs, deadlineMs), readSignal(options?.signal));
@@ -85,8 +87,9 @@ export class KeyedQueue {
   private readonly ends = new Map<string, Promise<void>>();
 
   /**
-   * A key's first task starts synchronously. A later task waits through `limit`, and never runs if `limit` rejects.
-   * `isLast` is true if no other task is queued after this one.
+   * Runs `task` after the key's earlier tasks, or synchronously if there are none. `limit` wraps the promise of the
+   * earlier tasks, for example to add a deadline. If the result of `limit` rejects, the task never runs. `isLast` is
+   * true if no other task is queued after this one.
    */
   run<T>(
     key: string,
@@ -99,7 +102,7 @@ export class KeyedQueue {
     const forget = (): void => {
       if (this.ends.get(key) === end) this.ends.delete(key);
     };
-    // A task that stopped waiting must not let the next task overtake earlier ones.
+    // If this task gave up waiting, the next task must still wait for the earlier tasks.
     const end: Promise<void> = result.then(forget, () => (earlier ?? Promise.resolve()).then(forget));
     this.ends.set(key, end);
     return result;

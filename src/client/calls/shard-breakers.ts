@@ -5,9 +5,9 @@
  *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe succeeds--> closed
  *
  * Only probes open a breaker, never the application's calls. A probe is a read that needs the shard's leader and
- * doesn't wait behind writes. It doesn't count as failed while the shard responds to other calls. So short deadlines,
- * full memory and heavy load don't open a breaker. One slow call triggers probes of all shards, because shards rarely
- * fail alone.
+ * doesn't wait behind writes. A probe that times out doesn't count as failed if the shard has responded to other calls
+ * in the meantime. So short deadlines, full memory and heavy load don't open a breaker. One slow call triggers probes
+ * of all shards, because shards rarely fail alone.
  */
 import { concatBytes, encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
@@ -78,7 +78,10 @@ export class ShardBreakers implements CallWatcher {
     this.open.clear();
   }
 
-  /** Checks only one call per second for slowness, so that the other calls don't need a timer. */
+  /**
+   * Checks after `SLOW_MS` whether this call is still pending. Only one call is checked at a time, so that the other
+   * calls don't need a timer.
+   */
   private checkLater(call: Call<unknown>): void {
     this.cancelCheck = this.deps.timers.after(SLOW_MS, () => {
       const { lastCall } = this;
@@ -88,7 +91,10 @@ export class ShardBreakers implements CallWatcher {
     });
   }
 
-  /** The probe keys start with the call's key, so that the user has permission to read them. */
+  /**
+   * Probes the key's shard, and the other shards too unless they were just probed. Each probe's key starts with `key`,
+   * so that the user has permission to read it.
+   */
   private probeAll(key: Uint8Array): void {
     const { dispatcher, clock } = this.deps;
     const nowMs = clock.monoMs();

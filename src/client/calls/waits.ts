@@ -1,8 +1,14 @@
-/** A client's timers, waits and abort signals. All waits end when the client is closed, so nothing keeps the process running. */
+/**
+ * A client's timers, waits and abort signals. All waits end when the client is closed, so nothing keeps the process
+ * running.
+ */
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import { clientIsClosed } from '../connections/operation.js';
 
-/** An `AbortSignal` that the SDK provides. In a project without Node.js or DOM types, it is an `AbortSource`. */
+/**
+ * The type of the signals that the SDK hands out. It is `AbortSignal`, or `AbortSource` in a project without Node.js or
+ * DOM types.
+ */
 export type PlatformSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } }
   ? Signal
   : AbortSource;

@@ -1,8 +1,8 @@
 /**
  * Shared code for lists, hashes, sets, sorted sets and streams. It sends their commands as generic calls
- * (docs/decisions/0097-generic-call.md), and converts elements and replies. Unlike with `cache.call`, each command's
- * keys and whether it writes are known. So reads are retried like any other read, and a call stays in order with all
- * other calls on its keys.
+ * (docs/decisions/0097-generic-call.md), and converts elements and replies. Unlike `cache.call`, these methods know
+ * each command's keys and whether it writes. So their reads are retried like any other read, and each call stays in
+ * order with all other calls on its keys.
  */
 import { equalBytes, QuorateError } from '../../base/index.js';
 import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';
@@ -177,8 +177,8 @@ export class CollectionKey<T> {
 }
 
 /**
- * Throws OUTCOME_UNKNOWN, because any other error would imply that the write had no effect. The error includes the
- * reply, which after a pop is the only copy of the elements.
+ * Converts a write's reply. If that fails, it throws OUTCOME_UNKNOWN, because any other error would imply that the
+ * write had no effect. The error includes the reply, because after a pop the reply is the only copy of the elements.
  */
 function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
   try {
@@ -231,7 +231,7 @@ export function textOf(reply: DecodedReply): string {
   return decodeValue(bytesOf(reply), 'string') as string;
 }
 
-/** An integer or a score. ZSCAN returns scores as strings. */
+/** Converts a reply that holds an integer or a score. ZSCAN returns scores as strings. */
 export function numberOf(reply: DecodedReply): number {
   return Number('number' in reply ? reply.number : textOf(reply).replace('inf', 'Infinity'));
 }
@@ -247,12 +247,12 @@ export function orMissing<Result>(
   return reply.type === 'nil' ? undefined : result(reply);
 }
 
-/** Nil counts as empty. A map yields alternating keys and values. */
+/** Returns a reply's items. Nil counts as empty, and a map yields alternating keys and values. */
 export function itemsOf(reply: DecodedReply): readonly DecodedReply[] {
   return reply.type === 'nil' ? [] : 'items' in reply ? reply.items : unexpected(reply);
 }
 
-/** The first two items. */
+/** Returns a reply's first two items. */
 export function pairOf(reply: DecodedReply): [DecodedReply, DecodedReply] {
   const [first = unexpected(reply), second = unexpected(reply)] = itemsOf(reply);
   return [first, second];

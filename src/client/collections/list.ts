@@ -109,8 +109,8 @@ export class ListMethods<T> {
   }
 
   /**
-   * LREM. Removes all equal elements, or the first `count` of them (from the right if negative). Returns the number
-   * removed.
+   * LREM. Removes every element that equals `element`, or only the first `count` of them. A negative `count` searches
+   * from the right. Returns the number removed.
    */
   remove(element: T, options?: CallOptions & { readonly count?: number }): Promise<number> {
     const { at } = this;

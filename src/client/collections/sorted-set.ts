@@ -25,8 +25,8 @@ export type ScoreBound = number | `(${number}`;
 
 export interface ScoreOptions extends CallOptions {
   /**
-   * Restricts which members are written. `'greater'` and `'less'` compare with the current score, and still add new
-   * members.
+   * Restricts which members are written. With `'greater'` or `'less'`, an existing member is updated only if the new
+   * score is greater or less than its current score. New members are still added.
    */
   readonly only?: 'absent' | 'present' | 'greater' | 'less';
 }
@@ -248,7 +248,7 @@ function isReverse(options: RankOptions | undefined): boolean {
   return readFlag('reverse', options?.reverse, false);
 }
 
-/** The server could mistake a string for a ZADD option. */
+/** Accepts only numbers, because the server could mistake a string for a ZADD option. */
 function readScore(name: string, given: unknown): number {
   if (typeof given === 'number' && !Number.isNaN(given)) return given;
   throw invalidArgument(name, given, 'a number');

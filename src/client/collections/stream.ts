@@ -64,7 +64,7 @@ export interface ClaimOptions extends CallOptions {
 
 export interface ClaimedEntries<T> {
   readonly entries: StreamEntry<T>[];
-  /** Null once all pending entries have been checked. */
+  /** Pass this as `cursor` in the next call. It is null once all pending entries have been checked. */
   readonly cursor: string | null;
 }
 
@@ -248,7 +248,7 @@ export class StreamMethods<T> {
       .map(([id, fields]) => ({ id: textOf(id), fields: Object.fromEntries(this.at.fieldsOf(fields)) }));
 }
 
-/** The server could mistake any other string for a command option. */
+/** Accepts only entry IDs, because the server could mistake any other string for a command option. */
 function readId(name: string, given: unknown): string {
   if (typeof given === 'string' && ID_FORM.test(given)) return given;
   throw invalidArgument(name, given, "an entry ID such as '1700000000000-0'");

@@ -3,8 +3,9 @@
  * leader, then any open stream (every node serves every key), then whichever stream opens first.
  *
  * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
- * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. It waits at
- * most `PATIENCE_MS` for an address while others are untried, and retries the leader's address in the background.
+ * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. If a stream
+ * hasn't opened after `PATIENCE_MS`, the pool also tries another address. It keeps retrying the leader's address in the
+ * background.
  */
 import type { GroupId, MonoMs } from '../../base/index.js';
 import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
@@ -33,9 +34,9 @@ export class LinkPool {
   }
 
   /**
-   * Returns the stream for the shard's operations, or null if no stream is open yet. In that case, call again at
-   * `owner.onRoom` or at `nextOpenAt`. `present` is the stream that the shard has been using, which is kept unless
-   * another is better.
+   * Returns the stream for the shard's operations, or null if no stream is open yet. In that case, call again when
+   * `owner.onRoom` is called, or at the time that `nextOpenAt` returns. `present` is the stream that the shard has been
+   * using. It is kept unless the leader's stream is usable or about to open.
    */
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const address = this.routes.leaderAddress(shard);
@@ -55,8 +56,8 @@ export class LinkPool {
   }
 
   /**
-   * Like `choose`, for reads that any replica can serve. It prefers a follower's node to the leader's. `present` is
-   * kept as long as its node has a replica.
+   * Like `choose`, for reads that any replica can serve. It prefers a follower's node to the leader's node. `present`
+   * is kept as long as it is usable and its node has a replica of the shard.
    */
   chooseReplica(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const addresses = this.routes.replicaAddresses(shard);
@@ -72,7 +73,9 @@ export class LinkPool {
     return this.choose(shard, null, now);
   }
 
-  /** The earliest time at which `choose` may open another stream. Infinity means not before `owner.onRoom`. */
+  /**
+   * The earliest time at which `choose` may open another stream. If it is Infinity, wait for `owner.onRoom` instead.
+   */
   nextOpenAt(now: MonoMs): MonoMs {
     let at = Infinity;
     for (const link of this.links.values()) {
@@ -95,7 +98,7 @@ export class LinkPool {
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= SILENT_MS_MAX) {
         link.isSuspect = true;
       } else if (link.isSuspect && link.sentCount === 0) {
-        link.lose('silent for too long'); // no pending response could clear the suspicion
+        link.lose('silent for too long'); // with nothing in flight, no response could show that it has recovered
       }
       if (link.sentCount === 0 && !wanted.has(link.address)) {
         link.close();
@@ -127,7 +130,10 @@ export class LinkPool {
     return link;
   }
 
-  /** Prefers nodes in the shard map, because an endpoint may belong to a node that was removed. */
+  /**
+   * Returns any usable stream. It prefers nodes in the shard map, because a configured endpoint may belong to a node
+   * that was removed.
+   */
   private anyUsable(): NodeLink | null {
     let other: NodeLink | null = null;
     for (const link of this.links.values()) {
@@ -166,7 +172,7 @@ export class LinkPool {
   }
 }
 
-/** A reachable address responds within a round trip or two. */
+/** Whether the stream is likely to open in a moment. A reachable address responds within a round trip or two. */
 function isWorthWaitingFor(link: NodeLink, now: MonoMs): boolean {
   return link.state === 'opening' && link.failures === 0 && now - link.openingSince < PATIENCE_MS;
 }

@@ -15,9 +15,12 @@ const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
 const REOPEN_MS_MIN = 20;
 const REOPEN_MS_MAX = 1000;
-/** The server's deadline is shorter by this much, so that its response arrives before the client's deadline. */
+/**
+ * The deadline that the server gets is up to this much shorter than the client's, so that the server's response arrives
+ * in time.
+ */
 const ANSWER_MS = 50;
-/** The maximum value of the header field. */
+/** The largest deadline that fits into the request header. */
 const DEADLINE_MS_MAX = 0xffffffff;
 /**
  * All operations in a message share one deadline. An operation joins a message only if the ratio of its own timeout to
@@ -58,7 +61,10 @@ export class NodeLink {
   /** The in-flight operation whose round-trip time is being measured. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
-  /** When the last message arrived or, if nothing was in flight at that point, when the next operation was sent. */
+  /**
+   * When the current wait for a message began. That is when the last message arrived, or when an operation was last
+   * sent with nothing else in flight.
+   */
   waitingSince: MonoMs = 0;
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
@@ -169,7 +175,7 @@ export class NodeLink {
     this.isSuspect = false;
   }
 
-  /** Requests a session. The grant arrives in a later response. */
+  /** Requests a session, which arrives in a later response. */
   askForSession(): void {
     this.flush();
     this.writer.begin({ wantSession: true, clusterId: this.owner.clusterId() });
@@ -178,8 +184,8 @@ export class NodeLink {
 
   /**
    * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
-   * `lowestUnanswered` are its position in the session, if it has one. See `PipelineRequestWriter.inShard` for `shard`
-   * and `isResolve`.
+   * `lowestUnanswered` apply only to a write in a session (see `RequestHeader` in cache.proto). See
+   * `PipelineRequestWriter.inShard` for `shard` and `isResolve`.
    */
   add(
     id: number,
@@ -267,23 +273,26 @@ const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
 /** The fraction of these limits that a new stream gets, and the smallest fraction that a slow stream gets. */
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
-/** A response counts as fast or slow relative to the fastest response, because a node may be far away. */
+/**
+ * A response is fast if it takes less than `QUICK_MS` longer than the fastest response so far, and slow if it takes
+ * more than `SLOW_MS` longer. The thresholds are relative because a node may be far away.
+ */
 const QUICK_MS = 200;
 const SLOW_MS = 400;
 const QUICKEST_MS_MAX = 500;
 /** The expected size of a response, until the first response arrives. */
 const FIRST_VALUE_BYTES = 1024;
-/** The weight of each response in the moving average. */
+/** The weight of each response in the moving average of response sizes. */
 const WEIGHT = 1 / 16;
 
 /**
- * Limits the in-flight operations on one stream by count, by size, and by the expected size of their responses. Other
- * operations wait in the client, where they are certain to have had no effect.
+ * Limits the in-flight operations on one stream by count, by size, and by the expected size of their responses. The
+ * expected size is the average of recent responses. Operations beyond the limits wait in the client, where they are
+ * certain to have had no effect.
  *
- * The limits roughly match how much a node reads before it waits for its responses to be sent. A slow node gets less,
- * because operations that aren't served within a fraction of a second could time out in the node's queue. So the window
- * is halved after a slow response, and doubled when responses are fast and the window was full. Responses are expected
- * to be as large as recent ones.
+ * The limits roughly match how much a node reads before it stops to wait for its responses to be sent. A slow node gets
+ * a smaller window, because operations that aren't served within a fraction of a second could time out in the node's
+ * queue. The window is halved after a slow response, and doubled after a fast response if it was full.
  */
 export class SendWindow {
   count = 0;

@@ -31,7 +31,9 @@ export interface OperationAnswer {
   readonly valueStart: number;
   readonly valueEnd: number;
   readonly version: number;
-  /** A number, or a bigint outside the safe integer range. */
+  /**
+   * The result's `number` field, such as the sum of an increment. It is a bigint only outside the safe integer range.
+   */
   readonly number: number | bigint;
   readonly ttlMs: number;
 }
@@ -44,8 +46,8 @@ export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
   /**
-   * The database of `key`, or `UNPLACED` if the key only selects a shard. Default 0. It determines the queue, and isn't
-   * sent.
+   * The database of `key`, or `UNPLACED` if the key only selects a shard. Default 0. It is used to find the shard's
+   * queue, and isn't sent to the server.
    */
   readonly database?: number;
   /** A transaction's keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
@@ -74,7 +76,10 @@ export interface ClientOperation {
   readonly isOptional?: boolean;
   /** A circuit breaker's probe, which is sent even when the stream's window is full. */
   readonly isProbe?: boolean;
-  /** The barrier (`ShardQueues.raiseBarrier`) of a call that holds back all later calls. Otherwise undefined or 0. */
+  /**
+   * Set if the operation is part of a call that holds back all later calls (see `ShardQueues.raiseBarrier`). Otherwise
+   * undefined or 0.
+   */
   readonly barrier?: number;
   /** Exactly one of these two callbacks is called, once, and never from inside `submit` or `cancel`. */
   onAnswer(answer: OperationAnswer): void;
@@ -83,19 +88,22 @@ export interface ClientOperation {
 
 export const NO_KEYS: readonly Uint8Array[] = [];
 
-/** A read can be retried regardless of what happened to the first attempt. */
+/** Whether the operation only reads. A read can be retried regardless of what happened to the first attempt. */
 export function isRead(operation: ClientOperation): boolean {
   return isReadKind(operation.kind) || operation.isReadCommand === true;
 }
 
-/** A read that any replica can serve. It isn't ordered with other operations on its key. */
+/**
+ * Whether the operation is a read that any replica can serve. Such a read isn't ordered with other operations on its
+ * key.
+ */
 export function isReplicaRead(operation: ClientOperation): boolean {
   return isRead(operation) && isForAnyReplica(operation.consistency);
 }
 
 /**
- * Whether the operation may contain a version, a cursor or a shard's slot, which mean something different in another
- * cluster.
+ * Whether the operation may contain a key's version, a scan cursor or a slot that selects a shard. These would mean
+ * something different in another cluster.
  */
 export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): boolean {
   return expectedVersion !== 0 || isShardKind(kind);
@@ -165,8 +173,8 @@ const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
-  // The session would return the same response again, and operations on other prefixes would have to wait behind this
-  // one.
+  // A retry in the same session would get the same stored response. It would also hold up the shard's operations on
+  // other prefixes.
   if (reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
@@ -174,8 +182,8 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
 
 /**
  * Returns the error for the caller. A write that may have taken effect gets `OUTCOME_UNKNOWN`, regardless of the
- * server's reason. A read never gets that error. The server may return it for a read that went through the log, but
- * such a read changed nothing and can be retried.
+ * server's reason. The server may also return `OUTCOME_UNKNOWN` for a read that went through the log. Such a read gets
+ * `UNAVAILABLE` instead, because it changed nothing and can be retried.
  */
 export function errorOf(operation: ClientOperation, message: ErrorMessage): QuorateError {
   const given = reasonFromNumber(message.reason);
@@ -192,16 +200,17 @@ export function errorOf(operation: ClientOperation, message: ErrorMessage): Quor
 }
 
 /**
- * Returns the error for an in-doubt write whose later attempt was permanently rejected. A state machine error also
- * applies to the first attempt. Any other rejection leaves the first attempt's outcome unknown.
+ * Returns the error for a write whose first attempt had an unknown outcome (`doubt`), and whose retry was permanently
+ * rejected (`error`). An error from running the write, such as WRONG_TYPE, is also the first attempt's result. After
+ * any other rejection, the first attempt's outcome is still unknown.
  */
 export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateError {
   return STATE_MACHINE_ERRORS.has(error.code) ? error : doubt;
 }
 
 /**
- * Returns the error for a rejected write that was superseded (key-index.ts). Sessions are internal, so a session error
- * isn't exposed as the error code.
+ * Returns the error for a rejected write that can't be retried because a later operation superseded it (see
+ * key-index.ts). Sessions are internal, so a session error becomes UNAVAILABLE.
  */
 export function supersededError(refusal: QuorateError): QuorateError {
   if (!['SESSION_EXPIRED', 'SESSIONS_FULL', 'NOT_APPLIED'].includes(refusal.code)) return refusal;
@@ -214,8 +223,8 @@ export function supersededError(refusal: QuorateError): QuorateError {
 }
 
 /**
- * The deadline passed while the operation wasn't on any stream. `refusal` is why the last attempt failed. See
- * `deadlinePassed` for `unreachable`.
+ * The error for an operation whose deadline passed while it was waiting to be sent. `refusal` is why the last attempt
+ * failed, if there was one. See `deadlinePassed` for `unreachable`.
  */
 export function notSentInTime(refusal: QuorateError | null, unreachable = ''): QuorateError {
   if (refusal === null) {
@@ -230,7 +239,7 @@ export function notSentInTime(refusal: QuorateError | null, unreachable = ''): Q
   );
 }
 
-/** `unreachable` is why no node can be reached, or empty if one can. */
+/** `unreachable` explains why no node can be reached. It is empty if a node is reachable. */
 export function deadlinePassed(when: string, unreachable: string): QuorateError {
   const message = `the deadline passed ${when}`;
   if (unreachable === '') return new QuorateError('DEADLINE_EXCEEDED', message);
@@ -238,7 +247,7 @@ export function deadlinePassed(when: string, unreachable: string): QuorateError 
   return new QuorateError('DEADLINE_EXCEEDED', `${message} (${unreachable})`, {}, { cause });
 }
 
-/** The deadline passed after the operation was sent. */
+/** The error for an operation whose deadline passed after it was sent. */
 export function notAnsweredInTime(operation: ClientOperation, address: string): QuorateError {
   if (isRead(operation)) {
     return new QuorateError('DEADLINE_EXCEEDED', `${address} did not respond before the deadline`, {
@@ -252,7 +261,7 @@ export function notAnsweredInTime(operation: ClientOperation, address: string): 
   );
 }
 
-/** The stream broke after a write was sent on it. */
+/** The error for a write whose stream broke after the write was sent. */
 export function lostWithStream(address: string, why: string): QuorateError {
   return new QuorateError(
     'OUTCOME_UNKNOWN',

@@ -52,8 +52,8 @@ export class RouteTable {
   }
 
   /**
-   * Applies a map, and returns what changed: nothing, leaders and addresses, or the shard of at least one slot. A map
-   * from another cluster replaces everything.
+   * Applies a map, and returns what changed. `leaders` means that only leaders or addresses changed, and `slots` means
+   * that keys moved to another shard. A map from another cluster replaces everything.
    */
   apply(map: MapMessage): MapChange {
     const isFirst = map.clusterId !== this.clusterId;
@@ -140,8 +140,8 @@ export class RouteTable {
 
   /**
    * The node at `address` rejected an operation because it isn't the shard's leader. `leader` is the node that it named
-   * instead, or 0. A rejection has no term, so it only counts if it comes from the node that was assumed to be the
-   * leader.
+   * instead, or 0. A rejection has no term, so it could be outdated. It therefore changes a known leader only if it
+   * comes from that leader's own node.
    */
   noteRefusal(shard: GroupId, address: string, leader: NodeId): void {
     const known = this.leaders.get(shard);
@@ -190,8 +190,8 @@ export interface MapWatchOwner {
 
 /**
  * Keeps a stream of shard maps open to one node, and passes on every map. If the stream closes, or delivers no map
- * within two seconds, it tries the next address. It does so immediately until all addresses have been tried, and with
- * backoff after that.
+ * within two seconds, it tries the next address. There is no delay between attempts until every address has been tried
+ * once. After that, it backs off.
  */
 export class MapWatch {
   private attempt = 0;

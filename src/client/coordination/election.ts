@@ -36,12 +36,15 @@ export interface Leader {
 /** Elects one leader among any number of processes. Candidates aren't elected in order. */
 export interface Election {
   /**
-   * Waits until this candidate is elected, retrying through cluster outages. `name` (1 to 256 characters) identifies the candidate
-   * to observers. The result is a `Lock`: its `signal` fires when leadership is lost, and `release()` resigns. Rejects with
-   * DEADLINE_EXCEEDED after `wait`.
+   * Waits until this candidate is elected, retrying through cluster outages. `name` (1 to 256 characters) identifies
+   * the candidate to observers. The result is a `Lock`: its `signal` fires when leadership is lost, and `release()`
+   * resigns. Rejects with DEADLINE_EXCEEDED after `wait`.
    */
   campaign(name: string, options?: CampaignOptions): Promise<Lock>;
-  /** Returns the current leader, or undefined if there is none. Rejects with WRONG_TYPE if the key is used for something else. */
+  /**
+   * Returns the current leader, or undefined if there is none. Rejects with WRONG_TYPE if the key is used for something
+   * else.
+   */
   leader(options?: CallOptions): Promise<Leader | undefined>;
   /** Yields the current leader and then each change, with undefined for no leader. It may skip short-lived states. */
   observe(options?: { readonly signal?: AbortSource }): AsyncIterable<Leader | undefined>;
@@ -63,7 +66,8 @@ export function createElection(deps: ClientDeps, given: Key, options?: ElectionO
     const call = callOptionsOf(campaignOptions);
     let cause: unknown;
     do {
-      // Each attempt has its own owner value, so the cleanup after a failed attempt can't delete a later attempt's lock.
+      // Each attempt has its own owner value, so the cleanup after a failed attempt can't delete a later attempt's
+      // lock.
       const lease = new Lease(deps, key, ttlMs, name);
       try {
         const found = (await lease.read(call)) ?? (await lease.take(call));
@@ -119,6 +123,7 @@ export function createElection(deps: ClientDeps, given: Key, options?: ElectionO
 function leaderIn({ value, version }: { readonly value: Uint8Array; readonly version: number }): Leader {
   const holder = holderOf(value);
   if (holder === null) throw new QuorateError('WRONG_TYPE', "the key holds a value that isn't an election");
-  // The token is the version of the leader's first write, so only renewals can include it in the value.
+  // The token is the version of the leader's first write, so that write can't contain it. Until the first renewal adds
+  // the token to the value, it is the key's version.
   return { name: holder.name, token: holder.token || version };
 }

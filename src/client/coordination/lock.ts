@@ -27,8 +27,8 @@ export const WAIT_MS_DEFAULT = 30_000;
 
 export interface TryLockOptions extends CallOptions {
   /**
-   * How long the lock outlives a crashed holder. It is renewed after a third of this time. Default 10 s, minimum 100
-   * ms.
+   * How long the lock outlives a crashed holder. The holder renews the lock after each third of this time. Default 10
+   * s, minimum 100 ms.
    */
   readonly ttl?: Duration;
 }
@@ -41,7 +41,8 @@ export interface LockOptions extends TryLockOptions {
 export interface Lock {
   /**
    * A fencing token that is higher than that of every earlier holder. Send it with writes to other systems, and have
-   * them reject lower tokens. That is the only way to stop a holder whose process was paused.
+   * those systems reject a token lower than the highest they have seen. That is the only way to stop a holder whose
+   * process was paused.
    */
   readonly token: number;
   /**
@@ -52,7 +53,9 @@ export interface Lock {
   readonly isHeld: boolean;
   /** Returns false if the lock was already lost or released. If this call fails, the lock expires after its `ttl`. */
   release(options?: CallOptions): Promise<boolean>;
-  /** Releases the lock at the end of an `await using` block. It never rejects; if the release fails, the lock expires. */
+  /**
+   * Releases the lock at the end of an `await using` block. It never rejects; if the release fails, the lock expires.
+   */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
@@ -161,10 +164,10 @@ const RETRY_MS = 100;
  * Holds a key for one owner by writing a unique value with a TTL and renewing it. Locks, semaphores, elections and
  * idempotent calls are built on this.
  *
- * Each write is followed by a read, and only the read counts. It shows whether the value is ours, regardless of the
- * write's outcome. It also shows the actual TTL, which a cluster rule may have shortened. That TTL is counted from
- * before the read was sent, on this process's monotonic clock. So the owner gives up the lease before the cluster can
- * grant it to anyone else.
+ * Each write is followed by a read, and the lease relies only on that read. The read shows whether the value is ours,
+ * even if the write's outcome is unknown. It also shows the actual TTL, which a cluster rule may have shortened. The
+ * owner counts that TTL from before the read was sent, on this process's monotonic clock. So it gives up the lease
+ * before the cluster can grant it to anyone else.
  */
 export class Lease {
   /** The key's version when we first saw that it was ours. Every later owner has a higher version. */
@@ -195,8 +198,8 @@ export class Lease {
   }
 
   /**
-   * Takes the key if it doesn't exist. Returns `'taken'`, or else the key's current value, or null if the key is
-   * missing again.
+   * Takes the key if it doesn't exist, and returns `'taken'`. Otherwise returns the key's current value, or null if the
+   * key has become free again in the meantime.
    */
   async take(given: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
     const options = sharedDeadline(this.deps, given);
@@ -219,7 +222,8 @@ export class Lease {
     const found = this.deps.runner.run('getEntry', options, () =>
       readWithMetaCall(this.key, undefined, readBytes),
     );
-    // For the holder, a collection under the key means that the lock is lost.
+    // Once the lease has been taken, finding a collection under the key means that the lease is lost. It isn't an
+    // error.
     return this.token === 0
       ? found
       : found.catch((error: unknown) => (isWrongType(error) ? null : Promise.reject(error)));
@@ -245,7 +249,7 @@ export class Lease {
     return false;
   }
 
-  /** Deletes the key if it is ours. Unlike after `end`, the lease can be taken again. */
+  /** Deletes the key if it is ours. Unlike `end`, this allows `take` to be called again. */
   private async giveBack(options: CallOptions): Promise<void> {
     this.stopTimers();
     this.version = 0;

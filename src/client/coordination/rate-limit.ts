@@ -1,4 +1,7 @@
-/** A fixed-window rate limiter. It uses one counter whose TTL is the window, and each decision takes one write. */
+/**
+ * A fixed-window rate limiter. It uses one counter that expires at the end of the window, and each request takes one
+ * write.
+ */
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';

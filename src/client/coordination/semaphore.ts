@@ -1,6 +1,6 @@
 /**
- * A semaphore with N permits is N locks. Their keys share a hash slot, so no split separates them, and their fencing tokens come
- * from one sequence.
+ * A semaphore with N permits is N locks. Their keys share a hash slot, so they always stay in one shard, and their
+ * fencing tokens come from one sequence.
  */
 import { encodeUtf8, QuorateError, slotOfKey } from '../../base/index.js';
 import {
@@ -22,13 +22,16 @@ import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock }
 const PERMITS_MAX = 1024;
 
 /**
- * Each client's searches in flight, by semaphore. Callers share a search, because one search per caller would
- * overload the client.
+ * Each client's running searches for free permits, by semaphore. Callers share a search, because one search per caller
+ * would overload the client.
  */
 const searchesByClient = new WeakMap<ClientDeps, Map<string, Promise<Uint8Array[]>>>();
 
 export interface SemaphoreOptions {
-  /** The maximum number of holders, from 1 to 1,024. Use the same number in every process: the highest one applies. */
+  /**
+   * The maximum number of holders, from 1 to 1,024. Use the same number in every process. If the numbers differ, the
+   * highest one is the effective limit.
+   */
   readonly permits: number;
   /** How long a permit outlives a crashed holder. Default 10 s, minimum 100 ms. */
   readonly ttl?: Duration;
@@ -45,7 +48,10 @@ export interface Semaphore {
   acquire(options?: AcquireOptions): Promise<Lock>;
   /** Returns a permit, or undefined if none is free. */
   tryAcquire(options?: CallOptions): Promise<Lock | undefined>;
-  /** Runs `work` with a permit, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the permit may have been lost. */
+  /**
+   * Runs `work` with a permit, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the permit may have
+   * been lost.
+   */
   withPermit<T>(work: (permit: Lock) => T | Promise<T>, options?: AcquireOptions): Promise<T>;
 }
 
@@ -59,7 +65,10 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   const searches = searchesByClient.get(deps) ?? new Map<string, Promise<Uint8Array[]>>();
   searchesByClient.set(deps, searches);
 
-  /** Has the client's default deadline and no signal, because it doesn't belong to any one caller. */
+  /**
+   * Searches for free permits. The search has the client's default deadline and no signal, because it doesn't belong to
+   * any one caller.
+   */
   function startSearch(): Promise<Uint8Array[]> {
     const search = Promise.all(keys.map((key) => deps.runner.run('semaphore', {}, () => ttlCall(key))))
       .then((ttls) => keys.filter((_, index) => ttls[index] === null))
@@ -69,8 +78,8 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   }
 
   /**
-   * Returns the keys of the free permits. All callers get the same array, and remove the keys that they try. With
-   * `isFresh`, the result comes from a search that started after this call.
+   * Returns the keys of the free permits. Callers that share a search get the same array, and each removes the keys
+   * that it tries to take. With `isFresh`, the result comes from a search that started after this call.
    */
   async function findFree(given: CallOptions, isFresh: boolean): Promise<Uint8Array[]> {
     const call = sharedDeadline(deps, given);
@@ -133,7 +142,8 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
 
 /** The key starts with the name, so permissions and rules for the name's prefix apply. Throws INVALID_ARGUMENT. */
 export function permitKeyOf(name: string, index: number): Uint8Array {
-  // An empty hash tag would make the whole key determine the slot.
+  // With an empty hash tag (`{}`) in the name, the whole key would determine the slot, so the permits would be in
+  // different slots.
   if (typeof name !== 'string' || name === '' || name.includes('{}'))
     throw invalidArgument('name', name, "a non-empty string that doesn't contain {}");
   return encodeKey(`${name}:${hashTagOf(slotOfKey(encodeUtf8(name)))}:${index}`, 'name');

@@ -43,7 +43,10 @@ export interface Transaction {
 
 export interface UpdateOptions extends CallOptions, ExpiryOptions, FormOptions {}
 
-/** Returns the new value, or undefined to leave the key unchanged. It gets undefined for a missing key. */
+/**
+ * Takes the current value (undefined for a missing key), and returns the new value. Return undefined to leave the key
+ * unchanged.
+ */
 export type Updater<T> = (value: T | undefined) => T | undefined | Promise<T | undefined>;
 
 /** What a read found. `entry` is null if the key counts as missing. `version` is 0 only if nothing at all is stored. */
@@ -58,7 +61,10 @@ const FOUND_READER: LiveReader<Found> = {
   enveloped: (entry, version) => ({ entry, version }),
 };
 
-/** Envelopes have been unwrapped by the time a value is decoded here, so the raw bytes are no longer available. */
+/**
+ * Validates the `as` option. It rejects `raw`, because transactions and updates unwrap a value's envelope before they
+ * decode it, so the raw bytes are no longer available.
+ */
 function readDecodedForm(given: unknown): ValueForm | undefined {
   if (given === 'raw') throw invalidArgument('as', given, "'string', 'json' or 'bytes'");
   return readForm(given);
@@ -78,7 +84,7 @@ export async function transaction<T>(
     try {
       result = await beforeDeadline(deps, call, 'the function', Promise.resolve(work(attempt)));
     } catch (error) {
-      // The function may have failed because it read two keys at different moments.
+      // The function may have failed only because a key changed between two of its reads. In that case, run it again.
       if (await attempt.finish(false).catch(() => true)) throw error;
       return null;
     }
@@ -115,7 +121,7 @@ export async function update<T>(
       staleMs: keepsTtl ? (entry?.staleMs ?? 0) : 0,
       tags: entry?.tags ?? [],
     });
-    // A new value must not inherit the TTL of a load lease or of an invalidated value.
+    // If the key counts as missing, it may still hold a loader's lease or an invalidated value. Don't keep that TTL.
     const expiry = { ...options, keepTtl: keepsTtl && entry !== null };
     const { applied } = await deps.runner.run('update', call, () =>
       compareAndSetCall(bytes, version, value, expiry),
@@ -209,7 +215,10 @@ class Attempt implements Transaction {
     this.steps.push(step);
   }
 
-  /** Returns whether the keys that were read are unchanged. If so, and `withWrites` is set, the writes were applied. */
+  /**
+   * Checks that the keys that were read are unchanged, and returns the result. With `withWrites`, a successful check
+   * also applies the writes.
+   */
   async finish(withWrites: boolean): Promise<boolean> {
     this.isFinished = true;
     const steps = withWrites ? this.steps : [];

@@ -13,13 +13,17 @@ import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
 import type { SessionMessage } from '../../codec/cache/index.js';
 
-/** A shard keeps the responses to this many writes per session, counted from the lowest pending write. */
+/**
+ * A shard keeps the responses to this many of a session's writes, starting at the pending write with the lowest
+ * sequence number.
+ */
 const WINDOW = 1024;
 /** How long writes wait for the first session. */
 const GRANT_MS_MAX = 1000;
 const ASK_AGAIN_MS = 500;
 /**
- * How long writes are sent without a session after a shard rejects a valid-looking session or has no capacity for it.
+ * How long writes are sent without a session after a shard has rejected a new session as expired, or had no capacity
+ * for it.
  */
 const WITHOUT_MS = 5000;
 /** A session isn't used in the last seconds of its lifetime, because the client's and the shard's clocks may differ. */
@@ -63,8 +67,8 @@ export class ClientSessions {
   constructor(private readonly isOn: boolean) {}
 
   /**
-   * Returns the session for a new write. 'wait' means that one may be granted before `waitEndsAt`. Null means that the
-   * write is sent without a session.
+   * Returns the session for a new write. 'wait' means that the write should wait for a session, at most until
+   * `waitEndsAt`. Null means that the write is sent without a session.
    */
   current(now: MonoMs): ClientSession | 'wait' | null {
     if (!this.isOn || now < this.withoutUntil) return null;
@@ -100,7 +104,7 @@ export class ClientSessions {
     this.askedAt = -Infinity;
   }
 
-  /** The session was granted by a cluster that has been replaced. */
+  /** Drops the session, because the cluster that granted it has been replaced. */
   forget(): void {
     this.newest = null;
     this.waitingSince = -1;
@@ -110,8 +114,8 @@ export class ClientSessions {
   /** A shard reported that the session has expired. */
   onRefused(session: ClientSession, now: MonoMs): void {
     if (this.newest !== session) return;
-    // If the session is old, it has probably expired, and the next one will work. If it is new, the shard's clock must
-    // be far off.
+    // If the session is old, it has probably really expired, and the next session will work. If it is new, the shard's
+    // clock must be far off, so the next session would be rejected too.
     if (now < session.renewAt) this.withoutUntil = now + WITHOUT_MS;
     this.newest = null;
     this.waitingSince = -1;

@@ -2,11 +2,11 @@
  * Finds superseded writes. A write is superseded when a later operation on its key has completed or may have taken
  * effect. Such a write must not be retried after a rejection, or the caller's earlier write would take effect last.
  *
- * Pending operations are linked by key hash, in call order. Keys are compared byte by byte, so a hash collision never
- * marks the wrong write. Completed operations aren't tracked.
+ * The index is a hash table of the pending operations. Each bucket is a linked list in call order. Keys are compared
+ * byte by byte, so a hash collision never marks the wrong write. Completed operations aren't tracked.
  *
- * An operation is linked by its first key. A transaction's other keys are in a map, which costs nothing while it is
- * empty.
+ * An operation is in the bucket of its first key. A transaction's other keys are in a separate map, which costs nothing
+ * while it is empty.
  *
  * Responses almost always arrive in order, and then no lookup is needed. So new operations wait in a list, and their
  * keys are hashed only when a lookup needs them.
@@ -24,7 +24,7 @@ export interface IndexedOperations {
   keyOf(row: number): Uint8Array;
   otherKeysOf(row: number): readonly Uint8Array[];
   isWrite(row: number): boolean;
-  /** Increases in call order. */
+  /** The operation's number. Operations are numbered in call order. */
   numberOf(row: number): number;
 }
 
@@ -144,7 +144,7 @@ function bucketOf(key: Uint8Array): number {
   return hashOfKey(key) >>> (32 - BUCKET_BITS);
 }
 
-/** FNV-1a, then the final mix of MurmurHash3, so that the first bits depend on the whole key. */
+/** Hashes with FNV-1a, and then applies the final mix of MurmurHash3, so that the high bits depend on the whole key. */
 export function hashOfKey(key: Uint8Array, length = key.length): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < length; i++) hash = Math.imul(hash ^ (key[i] as number), 0x01000193);

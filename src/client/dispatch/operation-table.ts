@@ -11,7 +11,7 @@ import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations } from './key-index.js';
 
 const ROWS_MIN = 8192;
-/** A larger table shrinks when its last operation is removed. */
+/** A table with more rows than this shrinks when its last operation is removed. */
 const ROWS_KEPT_MAX = 1 << 18;
 
 export const NO_ROW = -1;
@@ -36,8 +36,9 @@ export function createList(place: Place): OperationList {
 }
 
 /**
- * The state that a batch call's operations share. They are sent as fast as the nodes respond, and there can be any
- * number of them. So an operation times out only when the batch has received no response for `timeoutMs`.
+ * The state that a batch call's operations share. A batch can have any number of operations, and they are sent only as
+ * fast as the nodes respond. So by default, an operation times out only when the whole batch has received no response
+ * for `timeoutMs`.
  */
 export interface OperationBatch {
   readonly timeoutMs: number;
@@ -64,7 +65,7 @@ export class OperationTable {
   /** The batch call that the operation belongs to, or null for a single call. */
   private batches = new Array<OperationBatch | null>(ROWS_MIN).fill(null);
   private ids = new Uint32Array(ROWS_MIN);
-  /** Indexed by the low bits of the ID. */
+  /** Maps the low bits of an operation's ID to its row. */
   private rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
   private lastId = 0;
   private keys = this.createIndex(ROWS_MIN);
@@ -146,7 +147,10 @@ export class OperationTable {
     return (this.ids[row] as number) & (this.capacity - 1);
   }
 
-  /** Takes the next ID whose low bits are unused. At most half of them are in use. */
+  /**
+   * Gives the row the next ID whose entry in `rowOfId` is free. That is quick, because at most half of the entries are
+   * in use.
+   */
   private giveId(row: number): void {
     do this.lastId = (this.lastId + 1) >>> 0;
     while (this.rowOfId[this.lastId & (this.capacity - 1)] !== NO_ROW);
@@ -192,7 +196,10 @@ export class OperationTable {
     return this.deadlines[row] as number;
   }
 
-  /** Extends the deadline if it follows a batch's responses. Returns false if the deadline has passed. */
+  /**
+   * Returns false if the operation's deadline has passed. For a batch without an explicit deadline, it first moves the
+   * deadline to `timeoutMs` after the batch's last response.
+   */
   renewDeadline(row: number, now: MonoMs): boolean {
     const batch = this.batchOf(row);
     if (batch !== null && !batch.isForAll) this.deadlines[row] = batch.answeredAt + batch.timeoutMs;
@@ -217,7 +224,10 @@ export class OperationTable {
     return this.refusals[row] ?? null;
   }
 
-  /** An in-doubt write stays in doubt, unless its shard confirms that no attempt was applied. */
+  /**
+   * Records why an attempt failed. An unknown outcome is replaced only by NOT_APPLIED, with which the shard confirms
+   * that no attempt was applied.
+   */
   setRefusal(row: number, refusal: QuorateError): void {
     if (!this.isInDoubt(row) || refusal.code === 'NOT_APPLIED') this.refusals[row] = refusal;
   }
@@ -303,7 +313,8 @@ export class OperationTable {
     this.deadlines = grown(this.deadlines, new Float64Array(to));
     this.ids = grown(this.ids, new Uint32Array(to));
     this.keys.grow(to);
-    // IDs that differed in their low bits still differ when one more bit is used.
+    // The IDs can't collide in the larger table, because IDs that differ in their low bits still differ when one more
+    // bit is used.
     this.rowOfId = new Int32Array(to).fill(NO_ROW);
     for (let row = 0; row < from; row++) {
       if (this.operations[row] !== null) this.rowOfId[(this.ids[row] as number) & (to - 1)] = row;
@@ -358,7 +369,10 @@ function grown<A extends Uint8Array | Uint32Array | Int32Array | Float64Array>(f
 
 /** The maximum value of the `pendingCountMax` option. */
 export const PENDING_COUNT_LIMIT = 1 << 17;
-/** A message over the server's limit (16 MiB by default) would close the stream and fail all operations on it. */
+/**
+ * The maximum size of one operation. A message over the server's limit (16 MiB by default) would close the stream and
+ * fail all operations on it.
+ */
 const OPERATION_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;
 
 /**

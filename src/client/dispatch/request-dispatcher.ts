@@ -42,13 +42,14 @@ import { ShardQueues, type ShardQueue } from './shard-queues.js';
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 500;
 /**
- * The delay after STALE_MAP. Keys that are moving are rejected for a few commits, and a new map ends the delay early.
+ * The retry delay after STALE_MAP. It is short, because keys that are moving are rejected only for the duration of a
+ * few commits. A new shard map ends the delay early.
  */
 const MOVING_PAUSE_MS_MIN = 4;
 const MOVING_PAUSE_MS_MAX = 32;
 /** How often the streams are checked while any operation is pending. */
 const CHECK_STREAMS_MS = 250;
-/** Deadlines that pass within this time are handled together. */
+/** The minimum time between two checks of the deadlines. Operations that time out in between are handled together. */
 const SWEEP_MS_MIN = 5;
 
 export interface RequestDispatcherPorts {
@@ -70,15 +71,17 @@ export class RequestDispatcher {
   /** Whether a node is sending the shard map. */
   isConnected = false;
   /**
-   * Called when `isConnected` changes, and when the first attempts have all failed. `detail` is the node's address, or
-   * the failure.
+   * Called when `isConnected` changes, and when the first attempts to connect have all failed. `detail` is the node's
+   * address if the client is connected, and otherwise the reason for the failure.
    */
   onConnection: ((isConnected: boolean, detail: string) => void) | null = null;
   /** Called when the client has switched to another cluster, before that cluster responds to any operation. */
   onClusterReplaced: ((previousClusterId: string) => void) | null = null;
   /** If false, the client never switches to another cluster, and its calls fail with WRONG_CLUSTER instead. */
   followsReplacement = true;
-  /** Set while a client that doesn't switch clusters can reach only a different cluster. */
+  /**
+   * The error to report while `followsReplacement` is false and only a different cluster is reachable. Otherwise null.
+   */
   wrongCluster: QuorateError | null = null;
   private hasReportedUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
@@ -151,8 +154,10 @@ export class RequestDispatcher {
 
   /**
    * Accepts an operation, and returns a handle for `cancel`. The operation's callback runs within `timeoutMs`, though
-   * an operation in a batch may get more time. Throws OVERLOADED at the limits, TOO_LARGE, or UNAVAILABLE if the client
-   * is closed, and then doesn't accept the operation.
+   * an operation in a batch may get more time.
+   *
+   * If the operation isn't accepted, this throws instead: OVERLOADED at the limits on pending operations, TOO_LARGE if
+   * it doesn't fit into a message, or UNAVAILABLE if the client is closed.
    */
   submit(operation: ClientOperation, timeoutMs: number, batch: OperationBatch | null = null): number {
     if (this.isClosed) throw clientIsClosed();
@@ -308,7 +313,7 @@ export class RequestDispatcher {
       table.sessionOf(row)?.grant ?? null,
       table.sequenceOf(row),
       queues.lowestUnansweredOf(row),
-      // Reads for any replica are unordered, so the node may forward them to another shard.
+      // A read that any replica can serve is unordered. It names no shard, so the node may forward it to another one.
       leaderQueue === null && shard !== NO_SHARD ? shard : 0,
       queues.isResolve(row),
     );
@@ -377,7 +382,8 @@ export class RequestDispatcher {
     const { leaderNode, retryAfterMs } = reader.error;
     let reason = reasonFromNumber(reader.errorReason);
     if (reason === 'WRONG_CLUSTER' && this.followsReplacement) {
-      // Either the address was reused and another node will respond, or the new cluster's map is about to arrive.
+      // Retry. Either another cluster has reused this address and a node of our cluster will respond instead, or our
+      // cluster was replaced and the new map is about to arrive.
       link.isSuspect = true;
       reason = 'UNAVAILABLE';
     }
@@ -433,7 +439,8 @@ export class RequestDispatcher {
   }
 
   /**
-   * Moves operations from an unresponsive node to another node, unless one of them is a write that must not be retried.
+   * Moves a queue's in-flight operations from an unresponsive node to another node. They stay where they are if one of
+   * them is a write that must not be retried.
    */
   private checkStreams(): void {
     const { queues, links } = this;
@@ -523,8 +530,9 @@ export class RequestDispatcher {
   }
 
   /**
-   * Any cluster may reuse a former node's address. So only a configured endpoint can introduce a replacement cluster,
-   * and only when no node of the old cluster responds. An in-memory cluster gets a new ID whenever it loses its data.
+   * Whether this map's cluster has replaced the client's cluster. An unrelated cluster may have reused a former node's
+   * address. So the map must come from a configured endpoint, and no node of the old cluster may be responding. The
+   * exception is an in-memory cluster, which gets a new ID whenever it loses its data.
    */
   private isReplacedBy({ clusterId }: MapMessage): boolean {
     if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;

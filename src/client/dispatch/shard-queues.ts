@@ -11,26 +11,27 @@
  *   superseded, and its caller gets the rejection. So if two writes to a key both succeed, the later call wins, and a
  *   read sees the writes called before it. A transaction counts as an operation on all of its keys, and a clear as an
  *   operation on every key.
- * - A barrier holds back all later operations while a call on all shards runs, no matter how often that call restarts.
- *   The call first waits for all earlier operations, because it would supersede any that a hand-over rejects.
+ * - A call on all shards, such as a clear, raises a barrier. The barrier holds back all later operations until the call
+ *   finishes, no matter how often the call restarts. The call first waits for all earlier operations. Otherwise it
+ *   would supersede any of them that are rejected because their keys are moving.
  *
  * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
  * - Every operation names its queue's shard, and runs there or not at all.
- * - A queue that is losing keys sends nothing new until it has nothing in flight and its shard has resolved its
- *   in-doubt writes. Its operations then move to their new queues. Until then, no other queue sends an operation that
- *   may use those keys.
- * - The new shard starts accepting the keys at some point, so a later write could supersede one that the shard has just
- *   rejected. Therefore the first operation on a moved key, and the first retry after STALE_MAP, is a trial. Nothing
- *   follows a trial until it has a response.
+ * - A queue that is losing keys stops sending new operations. It waits until it has nothing in flight, and until its
+ *   shard has reported the outcome of every in-doubt write (see below). Its operations then move to their new queues.
+ *   Until then, no other queue sends an operation that may use those keys.
+ * - The new shard could reject one write just before it owns the keys and accept the next, which would supersede the
+ *   first write. To prevent that, the first operation on a moved key is sent alone, as a trial. So is the first retry
+ *   after STALE_MAP. The queue sends nothing else until the trial has a response.
  *
  * Retries:
- * - An operation that was definitely rejected is retried. If the outcome is unknown, only reads and writes with a
- *   session (client-session.ts) are retried.
+ * - An operation that was definitely rejected is retried. If the outcome is unknown, a read is retried, but a write is
+ *   retried only if it has a session (client-session.ts).
  * - A write that is retried after an unknown outcome is in doubt. If no later attempt succeeds, its outcome stays
  *   unknown.
  * - A write without a session is never retried once it may have arrived.
- * - A write with keys in several shards can't have a session, and is unordered. If only the server can detect this, it
- *   rejects the first attempt.
+ * - A write with keys in several shards can't have a session, and is unordered. If the client can't tell that the keys
+ *   are in several shards, the server rejects the first attempt with SEVERAL_SHARDS.
  *
  * Reads that any replica can serve have a separate queue for each shard, and aren't ordered with other operations.
  */
@@ -69,7 +70,10 @@ import {
   type OperationList,
 } from './operation-table.js';
 
-/** Trials are sent for this long after a new map or a STALE_MAP, unless one succeeds. */
+/**
+ * After a new map or a STALE_MAP, operations on moved keys are sent as trials (see the file header) for this long. A
+ * trial that succeeds ends this period early.
+ */
 const TRIALS_MS = 5000;
 
 /**
@@ -94,8 +98,8 @@ export interface ShardQueue<Stream> {
   /** The number of writes in `sent`. */
   sentWrites: number;
   /**
-   * The highest number of an operation that completed or may have taken effect. `lastClear` is the same for clears
-   * only.
+   * The highest number (position in the call order) of an operation that completed or may have taken effect.
+   * `lastClear` is the same, but counts only clear operations.
    */
   lastDone: number;
   lastClear: number;
@@ -111,7 +115,10 @@ export interface ShardQueue<Stream> {
   isRepeating: boolean;
   /** The queue is in the `ready` list. */
   isReady: boolean;
-  /** The newest map assigns some of the queue's keys to another shard, and the operations haven't moved yet. */
+  /**
+   * The newest map assigns some of the queue's keys to another shard, and the operations haven't moved to their new
+   * queues yet.
+   */
   isLosingKeys: boolean;
   /** Until this time, the shard might not yet accept the keys that it has gained. */
   trialsUntil: MonoMs;
@@ -162,16 +169,16 @@ export class ShardQueues<Stream> {
   private firstToWake = 0;
   /** `queueOfSlot` is out of date, because slots have moved to other shards. */
   private isRemapDue = false;
-  /** The queues that lose keys under the newest map haven't been identified yet. */
+  /** A new map has arrived, and the queues that lose keys because of it haven't been identified yet. */
   private isMapNew = false;
-  /** Where keys were before the last `remap`. */
+  /** The shard of each slot, and the placements, as they were before the last `remap`. */
   private readonly formerShardOfSlot = new Int32Array(SLOT_COUNT);
   private formerPlacements = NO_PLACEMENTS;
   /** The indexes in `queues` of shards that no longer have slots. */
   private freeIndexes: number[] = [];
-  /** In ascending order. */
+  /** The barriers that are currently raised, in ascending order. */
   private barriers: number[] = [];
-  /** The first barrier. Operations with a higher number must wait. */
+  /** The first barrier, or Infinity if there is none. Operations with a higher number must wait. */
   private sendableUpTo = Infinity;
 
   constructor(usesSessions: boolean) {
@@ -239,7 +246,7 @@ export class ShardQueues<Stream> {
 
   /** Marks every queue that has something to send as ready. Call it when streams, leaders or sessions change. */
   wakeAll(): void {
-    // Starts with a different queue each time, since the shared limits may not let all of them send.
+    // Start with a different queue each time, because queues that share a stream compete for its send window.
     const { queues } = this;
     const first = this.firstToWake++ % queues.length;
     for (let i = 0; i < queues.length; i++) {
@@ -257,8 +264,8 @@ export class ShardQueues<Stream> {
   // Sending
 
   /**
-   * When the queue can next send. Returns 0 for now, or Infinity if it must wait for a response, which will mark it
-   * ready.
+   * Returns the time at which the queue can next send. 0 means now. Infinity means that it must wait for a response,
+   * which will mark the queue as ready.
    */
   sendableAt(queue: ShardQueue<Stream>, now: MonoMs): MonoMs {
     if (this.isMapNew || !hasWaiting(queue)) return Infinity;
@@ -314,7 +321,10 @@ export class ShardQueues<Stream> {
     return isHeld ? NO_ROW : row;
   }
 
-  /** Whether the write that `next` returned only queries its shard for the outcome of the earlier attempts. */
+  /**
+   * Whether the write that `next` returned is sent only to ask its shard for the outcome of the earlier attempts,
+   * rather than to run it.
+   */
   isResolve(row: number): boolean {
     return this.queueOf(row).isLosingKeys;
   }
@@ -345,9 +355,10 @@ export class ShardQueues<Stream> {
   }
 
   /**
-   * Assigns a write a sequence number in a session, which it keeps until it is released. 'wait' means that it must wait
-   * for a session, until `sessions.waitEndsAt`. 'full' means that the session has too many pending writes on the shard,
-   * and the queue becomes ready when one of them completes.
+   * Assigns a write a sequence number in a session. The write keeps that number until it is released. Returns:
+   * - 'done' if the operation can be sent, with or without a session.
+   * - 'wait' if it must wait for a session, at most until `sessions.waitEndsAt`.
+   * - 'full' if the session has too many pending writes on the shard. The queue becomes ready when one completes.
    */
   enterSession(row: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
@@ -448,7 +459,8 @@ export class ShardQueues<Stream> {
       this.leaveSession(row, queue);
     } else if (session !== null && reason === 'SESSIONS_FULL') {
       session.onShardFull(queue.index, now);
-      // An earlier attempt may still be applied. Waiting for capacity would block all of the shard's later operations.
+      // An earlier attempt may still be applied, so the write can't be retried without its session. Fail it, because
+      // waiting for capacity would block all of the shard's later operations.
       if (doubt !== null) return doubt;
       this.leaveSession(row, queue);
     } else if (!mayRepeat(table.operation(row), reason, session !== null)) {
@@ -513,7 +525,10 @@ export class ShardQueues<Stream> {
     if (hasEarlier(table, sent, number) || hasEarlier(table, refused, number)) table.markEarlierOnKey(row);
   }
 
-  /** Gives the operation a new ID, so that late results of this attempt are dropped. */
+  /**
+   * Moves a sent operation back to a list of waiting operations. It gets a new ID, so that late results of this attempt
+   * are dropped.
+   */
   private moveBack(row: number, from: ShardQueue<Stream>, to: ShardQueue<Stream>, list = to.refused): void {
     const { table } = this;
     this.removeSent(row, from, table.operation(row));
@@ -546,9 +561,9 @@ export class ShardQueues<Stream> {
   // The shard map
 
   /**
-   * Another cluster has replaced the old one, and no operation is in flight. Returns the operations that must not be
-   * sent to the new cluster, with their errors, and the caller releases them. This includes in-doubt writes, which may
-   * be in the backup that was restored.
+   * Call this when another cluster has replaced the old one, and no operation is in flight. Returns the operations that
+   * must not be sent to the new cluster, with their errors. The caller must release them. They include the in-doubt
+   * writes, because the new cluster may have been restored from a backup that already contains those writes.
    */
   onClusterReplaced(): (readonly [row: number, error: QuorateError])[] {
     const { table } = this;
@@ -563,7 +578,7 @@ export class ShardQueues<Stream> {
     return failed;
   }
 
-  /** Slots have moved to other shards. From now on, call `remap` in each turn. */
+  /** Slots have moved to other shards. From now on, call `remap` before each round of sending. */
   onSlotsMoved(): void {
     this.isRemapDue = this.isMapNew = true;
     this.markReady(this.queues[0] as ShardQueue<Stream>);
@@ -607,7 +622,7 @@ export class ShardQueues<Stream> {
     this.wakeAll();
   }
 
-  /** Returns the queues that have slots. */
+  /** Assigns each slot to its shard's queue, and returns the queues that have slots. */
   private assignSlots(
     shardOf: (slot: Slot) => GroupId,
     placements: KeyPlacements,

@@ -96,7 +96,10 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
   return count;
 }
 
-/** Shards can't distinguish locks from other keys, so this reads each value. */
+/**
+ * Deletes the keys with this prefix, except held locks. Shards can't distinguish locks from other keys, so this reads
+ * each value.
+ */
 export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
   const call = sharedDeadlineIfGiven(deps, options);
   const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
@@ -117,7 +120,10 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
   }
 }
 
-/** A collection, or a value that is too large to read, isn't a lock. Any other failure is rethrown. */
+/**
+ * Returns, for each key of a partly failed read, whether it may be deleted. A collection, or a value that is too large
+ * to read, isn't a lock and may be deleted. Any other failure is rethrown.
+ */
 function allowUnreadable(error: unknown): boolean[] {
   if (!(error instanceof BatchError)) throw error;
   return error.results.map((result) => {
@@ -182,7 +188,7 @@ async function* inOrder(
   }
 }
 
-/** Uses one character per byte. Such strings are compact, and sort in byte order. */
+/** Converts a key to a string with one character per byte. Such strings are compact, and sort in byte order. */
 function sortable(key: Uint8Array): string {
   return String.fromCharCode.apply(null, key as unknown as number[]);
 }

@@ -1,9 +1,10 @@
 /**
- * `cache.call`: runs any data command without a command table (docs/decisions/0097-generic-call.md).
+ * `cache.call`: runs any data command, although the client has no table of commands
+ * (docs/decisions/0097-generic-call.md).
  *
- * Ordering and sessions are per shard, so a call must wait in the queue of its first key. The client guesses that this
- * is the first argument. If it isn't, the server runs nothing and returns the key's position. Every call is treated as
- * a write.
+ * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. The client guesses
+ * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
+ * client sends the call again. Every call is treated as a write.
  */
 import { copyBytes, EMPTY_BYTES, isBytes, QuorateError } from '../../base/index.js';
 import {
@@ -47,7 +48,7 @@ export type Reply<Text = string> =
 const OPTIONS = [...CALL_OPTIONS, 'as'];
 
 export class CommandCalls {
-  /** The last known position (from 1) of the first key, for commands where it isn't the first argument. */
+  /** For commands whose first key isn't their first argument, the key's last known position (starting at 1). */
   private readonly keyPositions = new Map<string, number>();
 
   /**
@@ -92,7 +93,10 @@ export class CommandCalls {
   }
 }
 
-/** The call's result is the reply, or the position of the first key if that isn't `key`. */
+/**
+ * Builds a generic call. Its result is the command's reply. If `key` isn't the command's first key, the result is that
+ * key's position instead.
+ */
 export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
   const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {

@@ -53,11 +53,13 @@ export interface IncrementOptions extends CallOptions {
 type SetOptions = WriteOptions & FormOptions;
 
 /**
- * Every method settles by its deadline and rejects with a `QuorateError`, or with the signal's reason if it is aborted. A missing
- * key reads as undefined. Type parameters aren't checked at run time; use a namespace with a schema for that.
+ * Every method settles by its deadline and rejects with a `QuorateError`, or with the signal's reason if it is aborted.
+ * A missing key reads as undefined. Type parameters aren't checked at run time; use a namespace with a schema for that.
  */
 export interface KeyClient {
-  /** Returns the value, or undefined. Rejects with WRONG_TYPE if the key is a collection or the value can't be decoded. */
+  /**
+   * Returns the value, or undefined. Rejects with WRONG_TYPE if the key is a collection or the value can't be decoded.
+   */
   get(key: Key, options: ReadOptions & AsString): Promise<string | undefined>;
   get(key: Key, options: ReadOptions & AsBytes): Promise<Uint8Array | undefined>;
   get<T = unknown>(key: Key, options?: ReadOptions & FormOptions): Promise<T | undefined>;
@@ -82,15 +84,18 @@ export interface KeyClient {
   /** Deletes the key only if it has the expected version. */
   compareAndDelete(key: Key, expectedVersion: number, options?: CallOptions): Promise<Applied>;
   /**
-   * Adds `delta` (default 1) to an integer, and returns the sum as a number, or as a bigint outside the safe integer range. A
-   * missing key counts as 0. Rejects with NOT_A_NUMBER, or with OVERFLOW beyond signed 64 bits.
+   * Adds `delta` (default 1) to an integer, and returns the sum as a number, or as a bigint outside the safe integer
+   * range. A missing key counts as 0. Rejects with NOT_A_NUMBER, or with OVERFLOW beyond signed 64 bits.
    */
   increment(key: Key, delta?: number | bigint, options?: IncrementOptions): Promise<number | bigint>;
   /** Sets a new TTL, and returns whether the key existed. */
   touch(key: Key, ttl: Duration, options?: CallOptions): Promise<boolean>;
   /** Removes the TTL, and returns whether the key had one. */
   persist(key: Key, options?: CallOptions): Promise<boolean>;
-  /** Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every result. */
+  /**
+   * Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every
+   * result.
+   */
   getMany(
     keys: Iterable<Key>,
     options: ReadOptions & ManyOptions & AsString,
@@ -103,7 +108,10 @@ export interface KeyClient {
     keys: Iterable<Key>,
     options?: ReadOptions & ManyOptions & FormOptions,
   ): Promise<(T | undefined)[]>;
-  /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
+  /**
+   * Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any
+   * write fails.
+   */
   setMany(entries: Iterable<readonly [Key, Value]>, options?: SetOptions & ManyOptions): Promise<Written[]>;
   /** Deletes the keys, and returns whether each one existed. Rejects with a `BatchError` if any delete fails. */
   deleteMany(keys: Iterable<Key>, options?: ManyOptions): Promise<boolean[]>;

@@ -15,7 +15,9 @@ import { checkTag, markerKey, type TagState } from './tags.js';
 import { unreadable, type ValueForm } from '../value-forms.js';
 
 export interface EntryState {
-  /** `stale`: past its TTL. `soft`: one of its tags was soft-invalidated. `missing`: one of its tags was invalidated. */
+  /**
+   * `stale`: past its TTL. `soft`: one of its tags was soft-invalidated. `missing`: one of its tags was invalidated.
+   */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing';
   /** Time until the value becomes stale. It is negative after that, and Infinity without a TTL. */
   readonly freshMs: number;
@@ -32,10 +34,12 @@ export function entryStateOf(
   return { state, freshMs };
 }
 
-/** Turns what a read found into the caller's result. `version` is the key's version even if its value doesn't count. */
+/**
+ * Turns what a read found into the caller's result. `version` is the key's version, even if the key counts as missing.
+ */
 export interface LiveReader<T> {
   missing(version: number): T;
-  /** `bytes` is a view that is valid only during this call. */
+  /** Called for a value without an SDK envelope. `bytes` is a view that is valid only during this call. */
   bare(bytes: Uint8Array, version: number, freshMs: number): T;
   enveloped(entry: StoredEntry, version: number, freshMs: number): T;
 }
@@ -47,14 +51,15 @@ export class Deferred<T> {
 
 type LiveOptions = ReadOptions & { readonly as?: ValueForm | undefined };
 
-/** The promise of this call resolves to the reader's result. Throws INVALID_ARGUMENT. */
+/** Builds a read whose promise resolves to the reader's result. Throws INVALID_ARGUMENT. */
 export function liveCall<T>(
   deps: ClientDeps,
   key: Key,
   options: LiveOptions | undefined,
   reader: LiveReader<T>,
 ): Call<T> {
-  // The cast is safe because promises flatten. `startSoon` runs the tag check outside of the dispatcher's callback.
+  // The cast is safe because a promise that resolves to another promise takes on its result. `startSoon` runs the tag
+  // check outside of the dispatcher's callback.
   return deferredCall(deps, key, options, reader, startSoon) as Call<T>;
 }
 
@@ -102,7 +107,7 @@ export function parseEntry(bytes: Uint8Array): StoredEntry {
   }
 }
 
-/** The `ttlMs` of a public entry. */
+/** Converts the time until a value is stale to the `ttlMs` of a public `Entry`. */
 export function ttlOf(freshMs: number): number | null {
   return freshMs === Infinity ? null : Math.max(0, Math.floor(freshMs));
 }

@@ -225,7 +225,7 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
 
 export interface Counted {
   readonly count: number | bigint;
-  /** Infinity if the key already existed without a TTL. */
+  /** The counter's remaining TTL, or Infinity if the key already existed without a TTL. */
   readonly ttlMs: number;
 }
 
@@ -243,8 +243,8 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
 }
 
 /**
- * Reads a page from the part of the range that belongs to the shard of its first slot. An `endHash` of 0 lets the page
- * run to the end.
+ * Reads one page of keys from the shard that owns the range's first slot. The page covers only that shard's part of the
+ * range. It stops at `endHash`, unless that is 0.
  */
 export function scanCall(
   { firstSlot, lastSlot, hash }: ScanRange,

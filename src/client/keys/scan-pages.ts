@@ -1,12 +1,13 @@
 /**
- * Reads the keys in a slot range page by page. Each key is returned once, even while shards split, merge and get
- * placements (docs/decisions/0112-clients-and-hand-overs.md).
+ * Reads the keys in a slot range page by page. Each key is returned once, even while shards split or merge and while
+ * placements change (docs/decisions/0112-clients-and-hand-overs.md).
  *
- * All shards order keys by the same hash. So the remaining work is a list of slot ranges, each with a hash, and doesn't
- * depend on shards. A page reports how much of its range the shard owns, and the other slots become a separate range.
+ * All shards order keys by the same hash. So the remaining work doesn't depend on shards. It is a list of slot ranges,
+ * each with the hash at which to continue. A page reports how much of its range the shard owns, and the other slots
+ * become a separate range.
  *
- * A placement changes keys' slots. The scan then starts a new pass over all slots, and skips what earlier passes have
- * covered.
+ * A new placement changes the slots of some keys. The scan then starts a new pass over all slots, and skips the keys
+ * that earlier passes have covered.
  */
 import {
   ALL_SLOTS,
@@ -54,13 +55,13 @@ export async function* scanPages(
   let open = dividedByShards(slots, routes.shards);
   const earlier: Pass[] = [];
   /**
-   * The hashes at which earlier passes stopped. No page crosses one of them, because the client can't compute a key's
-   * hash.
+   * The hashes at which earlier passes stopped. The client can't compute a key's hash, so no page may cross one of
+   * these hashes. That way, a page's starting hash shows whether an earlier pass has covered its keys.
    */
   const stops: number[] = [];
   let waitForMap: Polling | null = null;
 
-  /** Returns null if the shard's placements differ from this pass's. */
+  /** Reads one page. Returns null if the shard uses different placements than the current pass. */
   const read = async (range: ScanRange): Promise<readonly Uint8Array[] | null> => {
     const endHash = stops.find((stop) => stop > range.hash) ?? 0;
     const page = await runner.run(name, options, () => scanCall(range, { prefix, count, database, endHash }));

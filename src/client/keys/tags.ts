@@ -24,8 +24,8 @@ import {
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /**
- * A generation that has increased by less than this was soft-invalidated. Any other difference means a new random
- * generation.
+ * If a marker is higher than an entry's generation by less than this, the tag was soft-invalidated. Any other
+ * difference means that the marker was recreated with a new random generation.
  */
 const SOFT_STEPS_MAX = 2n ** 20n;
 /** The TTL of a marker that a soft invalidation has to create. */
@@ -50,8 +50,9 @@ export function markerKey(tag: string): string {
 }
 
 /**
- * Returns the prefix under which the user most likely has permission to watch this marker. That is the namespace's
- * prefix if the tag starts with it, otherwise the tag up to its first colon, otherwise the prefix of all markers.
+ * Returns the prefix to watch for this marker, chosen so that the user most likely has permission to watch it. If the
+ * tag starts with the namespace's prefix, the result covers all such tags. Otherwise it covers the tags that are the
+ * same up to the first colon. For a tag without a colon, it covers all markers.
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;
@@ -121,7 +122,7 @@ export async function invalidateTag(
   await deps.runner.run('invalidateTag', options, write).finally(() => onEnded(marker));
 }
 
-/** 62 random bits. */
+/** Returns a new generation, which consists of 62 random bits. */
 function drawGeneration({ entropy }: ClientDeps): bigint {
   return (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
 }

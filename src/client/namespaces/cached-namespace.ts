@@ -54,8 +54,8 @@ import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { warm } from './warm.js';
 
 /**
- * With a fallback, each request gets this fraction of the deadline, because the leader, a replica and the loader all
- * need time.
+ * If `onUnavailable` allows a fallback, each request gets only this fraction of the deadline. That leaves time to try
+ * the leader, then a replica, and then the loader.
  */
 const FALLBACK_RATIO = 1 / 3;
 
@@ -187,7 +187,8 @@ class CachedNamespace<T> implements Namespace<T> {
       try {
         return await this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
       } catch (error) {
-        // The stored value may have an envelope: a cached miss, a lease, or a number with tags.
+        // The server can't increment a value that has an envelope, such as a cached miss, a lease, or a number with
+        // tags. Fall back to reading and rewriting the value.
         if (!(error instanceof QuorateError) || error.code !== 'NOT_A_NUMBER') throw error;
       }
     }
@@ -289,7 +290,7 @@ class CachedNamespace<T> implements Namespace<T> {
     this.close();
   }
 
-  /** This process invalidated a tag, so it drops the copies without waiting for the watch. */
+  /** This process invalidated a tag. Drops the tag's values from the near cache, without waiting for the watch. */
   onInvalidated(marker: string): void {
     this.store.near?.dropByMarker(marker);
   }
@@ -304,7 +305,8 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 
   /**
-   * A generic call may be about to change this key, or has finished (`isDone`). `fullKey` may belong to any namespace.
+   * Called before a generic call that may change this key, and again after the call with `isDone` set. `fullKey` may
+   * belong to any namespace.
    */
   onCommand(fullKey: string, isDone: boolean): void {
     const { prefix, near } = this.store;
@@ -344,7 +346,8 @@ class CachedNamespace<T> implements Namespace<T> {
     return retryInTurn<T | undefined>(deps, this.updates, key, call, async () => {
       const seen = await store.read(key, call);
       const { clusterId } = deps.dispatcher.routes;
-      // Decoded separately, because the near cache may have frozen the shared value, and `change` may modify its argument.
+      // Decoded separately, because the near cache may have frozen the shared value, and `change` may modify its
+      // argument.
       const current = async (): Promise<T | undefined> =>
         seen.live === null ? undefined : ((await store.coder.decode(seen.live)).value as T);
       const result = await beforeDeadline(deps, call, 'the function', current().then(change));
@@ -373,7 +376,8 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 
   private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
-    // A value that is due for a refresh is read from the cluster, where another process may have refreshed it.
+    // A value that is due for a refresh isn't taken from the near cache, because another process may already have
+    // refreshed it in the cluster.
     const copy = this.findNear(key, policy, policy.refreshAheadMs);
     if (copy !== undefined) return copy.value.take();
     const { deps } = this;
@@ -386,7 +390,7 @@ class CachedNamespace<T> implements Namespace<T> {
       this.count(outcome);
       return value;
     });
-    // The load continues for other callers.
+    // The deadline and the signal only end this caller's wait. The load continues for other callers.
     if (whole !== null) return beforeDeadline(deps, whole, 'the value', obtained);
     return signal === null ? obtained : deps.waits.race(obtained, signal);
   }
@@ -400,7 +404,7 @@ class CachedNamespace<T> implements Namespace<T> {
   private async read(key: string, policy: Policy, options: CallOptions): Promise<Entry<unknown> | undefined> {
     const whole = policy.onUnavailable === 'stale' ? sharedDeadline(this.deps, options) : null;
     try {
-      // Reserve half of the time for the replicas.
+      // Reserve half of the time for reading from a replica, in case the leader doesn't respond.
       const first = whole === null ? options : { ...options, deadline: Math.ceil(whole.deadline / 2) };
       const { state, value, version, freshMs } = await this.store.read(key, first);
       this.count(state === 'fresh' ? 'hit' : 'miss');
@@ -486,7 +490,7 @@ export class Namespaces {
     }
   }
 
-  /** This process cleared the cluster, so it drops the copies without waiting for the watch. */
+  /** This process cleared the cluster. Empties the near caches, without waiting for the watch. */
   dropNearCopies(): void {
     for (const namespace of this.byName.values()) namespace.dropNearCopies();
   }

@@ -79,7 +79,7 @@ export class EntryStore {
   readonly prefix: string;
   readonly coder: ValueCoder;
   readonly near: NearCache | null;
-  /** A write may take several steps. This queue keeps each key's calls in order anyway. */
+  /** Keeps each key's calls in order, even though a write may take several steps. */
   private readonly calls = new KeyedQueue();
 
   constructor(
@@ -106,8 +106,8 @@ export class EntryStore {
   async read(key: string, given: CallOptions): Promise<Lookup> {
     const options = sharedDeadline(this.deps, given);
     if (!this.calls.has(key)) return this.readNow(key, options, true);
-    // The next call may start as soon as the read is sent. If that call is a write, the value must not stay in the near
-    // cache.
+    // The next call may start as soon as the read is sent. That call may be a write, so the value goes into the near
+    // cache only if no other call is queued.
     const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast) });
     return (await this.inTurn(key, options, send)).lookup;
   }
@@ -224,12 +224,12 @@ export class EntryStore {
       }
       const names = live?.tags.map(({ name }) => name) ?? policy.tags;
       const draft = await this.draftOf(coded, { ...policy, tags: names }, options);
-      // The old generations stay, so an invalidation since the read also applies to the new value.
+      // Keep the tags' old generations, so that an invalidation since the read also applies to the new value.
       return this.replace(fullKey, seen, { ...draft, tags: live?.tags ?? draft.tags }, options);
     });
   }
 
-  /** Increments a bare counter in one write. */
+  /** Increments a counter that has no envelope, in one write. */
   increment(
     key: string,
     delta: number | bigint,
@@ -255,8 +255,8 @@ export class EntryStore {
   }
 
   /**
-   * If the comparisons hold, stores a loaded value and deletes the lease's separate key, if any. Returns whether they
-   * held.
+   * Stores a loaded value if the comparisons match, and returns whether they did. If the loader's lease has a separate
+   * key (`lease`), that key is deleted in the same step.
    */
   commit(
     key: string,
@@ -292,7 +292,7 @@ export class EntryStore {
     const encoding = beforeDeadline(this.deps, options, 'the schema', coder.validate(value)).then((valid) =>
       coder.encode(valid),
     );
-    encoding.catch(() => undefined); // The caller awaits it later, when the write has its turn.
+    encoding.catch(() => undefined); // The caller awaits it later, after the key's earlier calls.
     return encoding;
   }
 
@@ -408,8 +408,8 @@ export class EntryStore {
   }
 
   /**
-   * A rule has capped the TTL. The stale period is the last part of the TTL, so the value would become stale too early,
-   * or immediately.
+   * Shortens the entry's stale period after a cluster rule has capped its TTL. The stale period is the last part of the
+   * TTL, so the value would otherwise become stale too early, or even immediately.
    */
   private async shortenStaleTime(
     fullKey: Uint8Array,

@@ -1,16 +1,17 @@
 /**
  * `getOrLoad`: reads a key, and loads its value if necessary (docs/decisions/0049-namespaces.md).
  *
- * A process has at most one load in flight per key, called a flight. The flight either takes the key's lease and calls
+ * A process runs at most one load per key at a time, called a flight. The flight either takes the key's lease and calls
  * the loader, or waits for the process that holds the lease. Other callers wait for the flight.
  *
  * A caller never gets a value that was invalidated before its call. So it accepts a flight's value only if the read or
  * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
  * what the flight stored.
  *
- * A call is ordered before the writes that the process calls later, because its first read is sent before them. Once
- * such a write has been called, the call doesn't read again or take a lease, because it would see or undo that write.
- * If it still needs a value, it calls its loader without storing the result.
+ * If the process writes a key after calling `getOrLoad`, the `getOrLoad` is ordered first, because its first read is
+ * sent before the write. From then on, the `getOrLoad` doesn't read the key again, because it would see the write. It
+ * doesn't take a lease either, because it would undo the write. If it still needs a value, it calls its loader without
+ * storing the result.
  */
 import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -49,7 +50,10 @@ interface Request {
   readonly loader: Loader<unknown>;
   readonly policy: Policy;
   readonly callers: Callers;
-  /** Starts at `LEASE_MARGIN_MS`, and doubles whenever it runs out before the loader can start. */
+  /**
+   * How much longer than the loader's timeout the lease lasts. It starts at `LEASE_MARGIN_MS`, and doubles whenever the
+   * requests before the loader take longer than that.
+   */
   leaseMarginMs: number;
   hasCalledLoader: boolean;
 }
@@ -64,7 +68,10 @@ interface Flight {
   readonly result: Promise<FlightResult>;
 }
 
-/** The calls for one key that have no write from this process between them. Only such calls share reads and flights. */
+/**
+ * Consecutive `getOrLoad` calls for one key, with no write from this process between them. Only such calls share reads
+ * and flights.
+ */
 interface Callers {
   /** The number of unfinished calls and flights. */
   count: number;
@@ -113,7 +120,8 @@ export class Loading {
   }
 
   /**
-   * Reads are sent at the end of the event loop's turn, so all calls made before the next microtask can share one read.
+   * Makes a call's first read. All calls made before the next microtask can share one read, because it isn't sent until
+   * the end of the event loop's turn.
    */
   private readFirst({ key, policy: { call }, callers }: Request): Promise<Lookup> {
     if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
@@ -169,7 +177,10 @@ export class Loading {
     return (callers.flight = { owner: request, result });
   }
 
-  /** Callers share a loader's outcome, but each has its own `wait`, `deadline` and `onUnavailable`. */
+  /**
+   * Waits for the key's flight, or starts one. Callers share a loader's outcome, but each has its own `wait`,
+   * `deadline` and `onUnavailable`.
+   */
   private async joinFlight(request: Request, begin: () => Promise<FlightResult>): Promise<FlightResult> {
     const { owner, result } = this.flightOf(request, begin);
     const [own, other] = [request.policy, owner.policy];
@@ -227,7 +238,10 @@ export class Loading {
     throw waitedTooLong(waitMs);
   }
 
-  /** Handles a failure of the first read. */
+  /**
+   * Handles a failed read of the key. Depending on `onUnavailable`, it returns an old copy, calls the loader, or
+   * throws.
+   */
   private async withoutCluster(request: Request, calledAt: number, error: unknown): Promise<Obtained> {
     const { key, policy } = request;
     if (!this.maySkipCluster(policy, error)) throw error;
@@ -296,12 +310,16 @@ export class Loading {
       }
       return result;
     } finally {
-      // Not awaited. The next call for the key is either ordered after the release, or waits briefly.
+      // The release isn't awaited. The next call for the key is either ordered after it, or waits briefly for the
+      // lease.
       if (!isStored) void lease.release();
     }
   }
 
-  /** `coded` is null if the value is undefined. `isNothing` is true if it is undefined or null. */
+  /**
+   * Calls the loader. In the result, `coded` is null if the loader returned undefined, and `isNothing` is true if it
+   * returned undefined or null.
+   */
   private async callLoader(
     request: Request,
     token: number,
@@ -359,9 +377,9 @@ function waitedTooLong(waitMs: number): QuorateError {
 /**
  * The exclusive, cluster-wide right to load one key (docs/decisions/0049-namespaces.md).
  *
- * If the key has no value to keep, the lease is an entry under the key itself. Otherwise it is a separate key, named
- * after the old value's version. Either way, the loaded value is stored only if the key hasn't changed since. So any
- * write or delete, from any client, revokes the lease.
+ * If the key is missing, the lease is an entry under the key itself. If the key has an old value that must stay
+ * readable, the lease is a separate key, named after that value's version. Either way, the loaded value is stored only
+ * if the key hasn't changed since the lease was taken. So any write or delete, from any client, revokes the lease.
  */
 interface LoadLease {
   readonly token: number;
@@ -373,11 +391,17 @@ interface LoadLease {
   readonly comparisons: readonly Comparison[];
   /** The lease's separate key, or null if the lease is under the entry's key. */
   readonly ownKey: Uint8Array | null;
-  /** Lets other processes load immediately. It never rejects, because the lease expires anyway. */
+  /**
+   * Releases the lease, so that other processes can load immediately. It never rejects, because the lease expires
+   * anyway.
+   */
   release(): Promise<void>;
 }
 
-/** The lease is in its entry's slot, so a split can't separate them. */
+/**
+ * Returns the name of a lease's separate key. That key is in the same slot as its entry, so a split can't separate
+ * them.
+ */
 export function leaseKeyOf(prefix: string, version: number, slot: Slot): string {
   return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + version + hashTagOf(slot);
 }
@@ -445,7 +469,10 @@ class LoaderBreaker {
     throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
   }
 
-  /** A loader is about to be called. After a pause, no other loader is called until this one succeeds. */
+  /**
+   * A loader is about to be called. The first loader after a pause starts a new pause, which ends early if that loader
+   * succeeds.
+   */
   onCall(nowMs: MonoMs): void {
     this.check(nowMs);
     this.pauseIfFailing(nowMs);

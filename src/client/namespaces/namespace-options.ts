@@ -26,11 +26,14 @@ export const NAMESPACE_OPTIONS = [
   ...['codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'loaderBreaker'],
 ];
 
-/** An internal option of `getOrLoad`, set by `warm`: a value that is due for a refresh is loaded before the call returns. */
+/**
+ * An internal option of `getOrLoad`, set by `warm`: a value that is due for a refresh is loaded before the call
+ * returns.
+ */
 export const WAITS_FOR_REFRESH = Symbol('waits for refresh');
 
 const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
-/** The default codec stores strings and numbers under codec names of their own. */
+/** The names that a custom codec can't have. The default codec stores strings and numbers as `string` and `number`. */
 const RESERVED_CODECS: readonly string[] = [...CODECS, 'string', 'number'];
 const TAGS_MAX = 16;
 const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
@@ -157,7 +160,10 @@ function readCodec(codec: NamespaceOptions<unknown>['codec']): ValueCoderOptions
   );
 }
 
-/** Reads an option that is false, true, or an object. Returns null for false, and otherwise the object. */
+/**
+ * Reads an option that is false, true, or an object. Returns null for false, an empty object for true, and otherwise
+ * the object.
+ */
 function readSwitch(
   name: string,
   given: unknown,

@@ -53,8 +53,8 @@ export interface LifetimeOptions {
   /** How long the value is fresh. Default: forever. */
   readonly ttl?: Duration;
   /**
-   * Shortens each `ttl` by a random fraction up to this value, from 0 (default) to 1, so that keys don't all expire
-   * together.
+   * Shortens each `ttl` by a random fraction, so that keys don't all expire together. This option is the largest such
+   * fraction, from 0 (default) to 1.
    */
   readonly jitter?: number;
   /** For this long after the `ttl`, `getOrLoad` returns the old value immediately and reloads it in the background. */
@@ -86,7 +86,7 @@ export interface LoaderOptions {
    * and its successor.
    */
   readonly wait?: Duration;
-  /** A hit within this time before the `ttl` ends reloads the value in the background. */
+  /** If `getOrLoad` finds a value that stays fresh for at most this long, it reloads the value in the background. */
   readonly refreshAhead?: Duration;
   /**
    * How long to cache a loader's undefined or null result. By default, undefined isn't cached, and null is cached like
@@ -101,8 +101,8 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   /** Validates values on every write and read. The schema must accept its own output. */
   readonly schema?: StandardSchema<T>;
   /**
-   * What a read does with a stored value that the codec or schema rejects. `throw` (default) rejects with WRONG_TYPE. `miss` treats
-   * the key as missing, so `getOrLoad` overwrites the value. Both emit the `unreadable` event.
+   * What a read does with a stored value that the codec or schema rejects. `throw` (default) rejects with WRONG_TYPE.
+   * `miss` treats the key as missing, so `getOrLoad` overwrites the value. Both emit the `unreadable` event.
    */
   readonly onUnreadable?: 'throw' | 'miss';
   /** Compresses values whose encoded size exceeds this. Default: no compression. */
@@ -154,7 +154,9 @@ export interface WarmResult {
 }
 
 export interface NamespaceWatchOptions {
-  /** Watches the keys that start with any of these prefixes. Without `prefix` and `key`, it watches the whole namespace. */
+  /**
+   * Watches the keys that start with any of these prefixes. Without `prefix` and `key`, it watches the whole namespace.
+   */
   readonly prefix?: string | readonly string[];
   readonly key?: NamespaceKey | readonly NamespaceKey[];
   /** The `position` of an earlier event or watch, `'oldest'`, or `'now'` (default). */
@@ -191,8 +193,9 @@ export interface NamespaceStats {
 }
 
 /**
- * The keys under one prefix, with a shared value type and default options. It has the same key-value methods as the client. A key
- * counts as missing unless its value is fresh. Writes reject with INVALID_ARGUMENT if the codec or schema rejects the value.
+ * The keys under one prefix, with a shared value type and default options. It has the same key-value methods as the
+ * client. A key counts as missing unless its value is fresh. Writes reject with INVALID_ARGUMENT if the codec or schema
+ * rejects the value.
  */
 export interface Namespace<T> {
   readonly name: string;
@@ -200,7 +203,10 @@ export interface Namespace<T> {
   get(key: NamespaceKey, options?: GetOptions): Promise<T | undefined>;
   /** Like `get`, but also returns the version, the TTL, the source and the maximum staleness. */
   getEntry(key: NamespaceKey, options?: GetOptions): Promise<Entry<T> | undefined>;
-  /** Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every result. */
+  /**
+   * Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every
+   * result.
+   */
   getMany(keys: Iterable<NamespaceKey>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]>;
   /** Returns whether `get` would return a value. */
   has(key: NamespaceKey, options?: GetOptions): Promise<boolean>;
@@ -208,7 +214,10 @@ export interface Namespace<T> {
   ttl(key: NamespaceKey, options?: GetOptions): Promise<number | undefined>;
   /** Stores the value. A loader that is already running for the key can't overwrite it. */
   set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written>;
-  /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
+  /**
+   * Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any
+   * write fails.
+   */
   setMany(
     entries: Iterable<readonly [NamespaceKey, T]>,
     options?: SetOptions & ManyOptions,
@@ -221,13 +230,19 @@ export interface Namespace<T> {
   compareAndSet(key: NamespaceKey, expectedVersion: number, value: T, options?: SetOptions): Promise<Applied>;
   /** Deletes the key only if it has the expected version. */
   compareAndDelete(key: NamespaceKey, expectedVersion: number, options?: CallOptions): Promise<Applied>;
-  /** Deletes the key, and returns whether anything was stored under it. A loader that is already running won't store its value. */
+  /**
+   * Deletes the key, and returns whether anything was stored under it. A loader that is already running won't store its
+   * value.
+   */
   delete(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
   /** Deletes the keys, and returns the result of `delete` for each. Rejects with a `BatchError` if any delete fails. */
   deleteMany(keys: Iterable<NamespaceKey>, options?: ManyOptions): Promise<boolean[]>;
   /**
-   * Adds `delta` (default 1) to an integer, and returns the sum. A missing key counts as 0 and gets the namespace's TTL. Rejects with
-   * NOT_A_NUMBER or OVERFLOW. It is a single write, unless the namespace has tags, a stale period, a schema or a binary codec.
+   * Adds `delta` (default 1) to an integer, and returns the sum. A missing key counts as 0 and gets the namespace's
+   * TTL. Rejects with NOT_A_NUMBER or OVERFLOW.
+   *
+   * This normally takes a single write. It also needs a read if the namespace has tags, `staleWhileRevalidate`,
+   * `staleIfError`, a schema, or a codec other than `structured` and `json`.
    */
   increment(key: NamespaceKey, delta?: number | bigint, options?: IncrementOptions): Promise<number | bigint>;
   /** Keeps the value fresh for `ttl` from now, and returns whether there was a value. */
@@ -235,8 +250,8 @@ export interface Namespace<T> {
   /** Removes the value's TTL, and returns whether it had one. */
   persist(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
   /**
-   * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline. An existing
-   * value keeps its tags, and also its TTL unless you pass `ttl`.
+   * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline.
+   * An existing value keeps its tags, and also its TTL unless you pass `ttl`.
    */
   update(
     key: NamespaceKey,
@@ -244,9 +259,10 @@ export interface Namespace<T> {
     options?: CallOptions & Pick<LifetimeOptions, 'ttl'>,
   ): Promise<T | undefined>;
   /**
-   * Returns the value. If it is missing, calls the loader and stores the result. Only one loader in the cluster holds a key's lease
-   * at a time, and other callers wait for it. Rejects with the loader's error, with DEADLINE_EXCEEDED after `loadTimeout` or `wait`,
-   * or with WRONG_TYPE if the key has a value that can't be read.
+   * Returns the value. If it is missing, calls the loader and stores the result. The loader runs under a cluster-wide
+   * lease on the key, and other callers wait for its result instead of calling their own loaders. Rejects with the
+   * loader's error, with DEADLINE_EXCEEDED after `loadTimeout` or `wait`, or with WRONG_TYPE if the key has a value
+   * that can't be read.
    */
   getOrLoad<Result extends T | undefined = T>(
     key: NamespaceKey,
@@ -254,22 +270,27 @@ export interface Namespace<T> {
     options?: LoadOptions,
   ): Promise<T | Extract<Result, undefined>>;
   /**
-   * Calls `getOrLoad` for each key, `concurrency` keys at a time. After a failure it starts no more keys, waits for those in
-   * progress, and rejects with the first error.
+   * Calls `getOrLoad` for each key, `concurrency` keys at a time. After a failure it starts no more keys, waits for
+   * those in progress, and rejects with the first error.
    */
   warm(
     keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
     loader: Loader<T, T | undefined>,
     options?: WarmOptions,
   ): Promise<WarmResult>;
-  /** Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws INVALID_ARGUMENT. */
+  /**
+   * Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws
+   * INVALID_ARGUMENT.
+   */
   watch(options?: NamespaceWatchOptions): Watch<T>;
   /** Lists the stored keys without the namespace's prefix. This includes keys that are stale or being loaded. */
   scan(options?: NamespaceScanOptions): AsyncIterable<string>;
   /** Deletes all keys in the namespace except held locks, page by page. */
   clear(options?: CallOptions): Promise<void>;
   stats(): NamespaceStats;
-  /** Frees the near cache, and lets the name be opened with other options. Closing the client closes all its namespaces. */
+  /**
+   * Frees the near cache, and lets the name be opened with other options. Closing the client closes all its namespaces.
+   */
   close(): void;
   /** Closes the namespace at the end of a `using` block. */
   [Symbol.dispose](): void;

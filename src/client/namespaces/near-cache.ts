@@ -1,15 +1,17 @@
 /**
  * In-process copies of a namespace's values (docs/decisions/0049-namespaces.md).
  *
- * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. It was current when its
- * read was sent. It was also current when a watch probe was sent, provided that the watch ran without a gap from before
- * the read until the probe's response, and reported no later change to the key or its tag markers.
+ * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. At first, it is known to
+ * have been current when its read was sent.
  *
- * Probes are per shard. When a hand-over changes a shard's keys, its copies are removed. No new copy relies on probes
- * until the client's shard map has caught up with the watch.
+ * The cache also watches its keys, and regularly sends probes on the watch. A shard responds to a probe after it has
+ * reported all earlier changes. The response proves that a copy was still current when the probe was sent, on two
+ * conditions. The watch must have run without a gap since before the read, and it must have reported no later change to
+ * the key or its tag markers. So the cache doesn't have to detect a lost stream or a stalled node. Without probe
+ * responses, the copies simply become too old.
  *
- * So the cache doesn't have to detect a lost stream or a stalled node. Without probe responses, the copies simply
- * become too old.
+ * When keys move to or from a shard (a hand-over), the shard's copies are removed. New copies don't rely on probes
+ * until the client's shard map includes that hand-over.
  */
 import {
   encodeUtf8,
@@ -31,16 +33,16 @@ const COPY_BYTES = 256;
 /** The number of probes per `maxStale` period. There are several, so that one late probe does no harm. */
 const PROBES_PER_BOUND = 3;
 const PROBE_MS_MIN = 10;
-/** After this time without a read, only the watch's own infrequent probes are sent. */
+/** After this time without a read, the cache stops sending probes. The watch still sends its own infrequent probes. */
 const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
-/** With more tag prefixes than this, all markers are watched. */
+/** If the tags need more prefixes than this, the cache watches all tag markers instead. */
 const MARKER_SCOPES_MAX = 32;
 
 class WatchedShard {
   /**
-   * Identifies the watch run that reports this shard's changes, or 0 if there is none. A gap removes the copies, and
-   * doesn't change this.
+   * A number that identifies the watch that currently reports this shard's changes, or 0 if there is none. It stays the
+   * same after a gap in the changes, because a gap removes the shard's copies anyway.
    */
   run = 0;
   /** The watch has reported all changes that were acknowledged before this time. */
@@ -61,7 +63,7 @@ export class Copy {
   bytes = 0;
   isUsed = false;
   readonly markers: string[] = [];
-  /** The shards of the key and its markers, each with the `run` that it had before it was read. */
+  /** The shards that hold the key and its tag markers, each with the `run` that it had just before the read. */
   readonly sources: { readonly shard: WatchedShard; readonly run: number }[] = [];
 
   constructor(
@@ -97,7 +99,7 @@ export interface NearCacheOptions {
 
 export class NearCache implements WatchStreamOwner {
   bytes = 0;
-  /** Oldest first. */
+  /** The cached values by key, oldest first. */
   private readonly copies = new Map<string, Copy>();
   private readonly reads = new Map<string, Copy>();
   private readonly byMarker = new Map<string, Set<Copy>>();
@@ -151,7 +153,8 @@ export class NearCache implements WatchStreamOwner {
     copy.markers.push(marker);
     this.addSource(copy, this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
-    // Watch this scope only when it is first needed, so that the user doesn't need permission to read other markers.
+    // Start watching a marker's prefix only when it is first needed, so that the user doesn't need permission to read
+    // other markers.
     if (this.markerScopes.some((scope) => marker.startsWith(scope))) return;
     this.markerScopes.push(markerScopeOf(marker, this.options.prefix));
     if (this.markerScopes.length > MARKER_SCOPES_MAX) this.markerScopes = [MARKER_PREFIX];
@@ -221,7 +224,7 @@ export class NearCache implements WatchStreamOwner {
         this.onChange(this.copies.get(key.slice(prefix.length)), position.version);
         this.onChange(this.reads.get(key.slice(prefix.length)), position.version);
       }
-      // A marker is touched whenever an entry needs it to live longer.
+      // Ignore a change of a tag marker's TTL, which is extended whenever an entry needs the marker to live longer.
       if (type === EventType.touched) continue;
       this.dropByMarker(key);
     }
@@ -238,7 +241,7 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private addSource(copy: Copy, shard: WatchedShard): void {
-    // An older map may name a shard that has handed the key over.
+    // If the client's map is older than the watch's, the key may have left this shard. Don't rely on its probes then.
     copy.dependOn(shard, this.deps.dispatcher.routes.version >= this.epoch ? shard.run : 0);
   }
 

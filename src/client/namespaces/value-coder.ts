@@ -15,7 +15,7 @@ export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.
 export interface ValueCoderOptions {
   readonly codec: CodecName | Codec<unknown>;
   readonly schema: StandardSchema<unknown> | null;
-  /** Infinity if compression is off. */
+  /** Values above this size are compressed. Infinity if compression is off. */
   readonly compressOverBytes: number;
 }
 
@@ -89,7 +89,7 @@ export class ValueCoder {
     return { codec, isCompressed: false, payload, mayBeBare: codec === 'json' || codec === 'bytes' };
   }
 
-  /** `value` is what `coded` decodes to. */
+  /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */
   share(value: unknown, coded: CodedValue): SharedValue {
     return new SharedValue(value, async () => (await this.decode(coded)).value);
   }
@@ -100,7 +100,10 @@ export class ValueCoder {
     return { value: await this.validate(this.decodePayload(codec, bytes)), bytes: bytes.length };
   }
 
-  /** The built-in codecs read each other's values. A custom codec reads only its own values, and those without an envelope. */
+  /**
+   * The built-in codecs read each other's values. A custom codec reads only its own values, and those without an
+   * envelope.
+   */
   private decodePayload(codec: string, payload: Uint8Array): unknown {
     const { name } = this;
     if (typeof this.options.codec === 'string') {
@@ -159,11 +162,11 @@ function kindOf(value: unknown): string {
 /** A value that several callers may receive. No caller can change what another caller sees. */
 export class SharedValue {
   /**
-   * The value, as long as it can be handed out. An immutable value goes to every caller, and a mutable one only to the
-   * first.
+   * The original value, or null once it can no longer be handed out. An immutable value goes to every caller, and a
+   * mutable value only to the first caller.
    */
   private original: Promise<unknown> | null;
-  /** Null if the value is immutable. */
+  /** Makes a new copy of the value. Null if the value is immutable. */
   private decode: (() => Promise<unknown>) | null;
 
   /** `decode` makes a new copy from the encoded value. */

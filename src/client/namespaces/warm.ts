@@ -18,7 +18,8 @@ export async function warm<T>(
   checkOptions(options, [...LOAD_OPTIONS, 'concurrency']);
   const { concurrency: given = CONCURRENCY_DEFAULT, ...loadOptions } = options;
   const concurrency = readInteger('concurrency', given, 1, CONCURRENCY_MAX);
-  // With a stale period, `getOrLoad` would return early and run an unlimited number of loaders in the background.
+  // Wait for refreshes too. Otherwise `getOrLoad` would return a stale value at once, and an unlimited number of
+  // loaders would run in the background.
   const inForeground = { ...loadOptions, [WAITS_FOR_REFRESH]: true };
 
   const result = { loaded: 0, skipped: 0 };

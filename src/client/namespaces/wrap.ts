@@ -18,9 +18,9 @@ type ArgumentsOf<Method> = Method extends (...args: infer Args) => unknown ? Arg
 
 export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 'tags' | 'signal'> {
   /**
-   * Builds a call's cache key. By default, the key is built from all arguments, which must be plain data and are
-   * copied. With this option the arguments aren't copied, so don't modify them afterward, because the method may be
-   * called later.
+   * Builds a call's cache key. By default, the key is built from all arguments, which must be plain data, and the
+   * method receives copies of them. With this option the arguments aren't copied. Don't modify them after the call,
+   * because the wrapped method may run later.
    */
   readonly key?: (...args: Args) => string | number;
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
@@ -28,9 +28,12 @@ export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 
 
 export interface WritingMethod<Store, Args extends unknown[]> {
   /**
-   * The cached methods whose results this method changes. Map each name to a function that turns this call's arguments
-   * into the affected call's arguments, or to `'all'` to invalidate all of its results. An array of names means `'all'`
-   * for each.
+   * The cached methods whose results this method changes, as an object or an array of method names.
+   *
+   * - In an object, map a name to a function to invalidate one result. The function takes this call's arguments, and
+   *   returns the arguments of the cached call.
+   * - Map a name to `'all'` to invalidate all of that method's results.
+   * - An array means `'all'` for each name in it.
    */
   readonly invalidates:
     | readonly MethodName<Store>[]
@@ -38,7 +41,8 @@ export interface WritingMethod<Store, Args extends unknown[]> {
   /** Additional tags to invalidate. */
   readonly invalidatesTags?: (...args: Args) => readonly string[];
   /**
-   * Reloads the individual results that `invalidates` names before the method returns, so that the next read is a hit.
+   * After the write, reloads each result that was invalidated by a function in `invalidates`, so that the next read is
+   * a hit. The write method returns when the reloads have finished.
    */
   readonly writeThrough?: boolean;
 }
@@ -113,8 +117,8 @@ class Wrapper {
   }
 
   /**
-   * Other methods run on the object itself, so that its private fields work. The object isn't the proxy's target,
-   * because it may be frozen.
+   * Returns the proxy. Methods that aren't wrapped run on the object itself, so that its private fields work. The
+   * object isn't the proxy's target, because it may be frozen.
    */
   proxy(): object {
     const { store, methods } = this;
@@ -175,8 +179,8 @@ class Wrapper {
         const message = `${name}() has run, but the cache may still hold older results: ${messageOf(cause)}`;
         throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
       });
-      // Reload instead of caching the written value, because two writers could update the cache in a different order
-      // than the object.
+      // Reload instead of caching the written value. Two writers could otherwise update the object in one order, and
+      // the cache in the opposite order.
       if (isThrough)
         await Promise.allSettled(
           calls.map(({ target, args }) => (this.methods.get(target) as Method)(...args)),

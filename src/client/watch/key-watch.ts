@@ -67,9 +67,10 @@ export interface KeyEvent<T> extends EventOfShard {
   readonly key: string;
   readonly keyBytes: Uint8Array;
   /**
-   * The new value. It is undefined with `values: false`, if the key has already changed again (a later event follows),
-   * if the key has since moved to another shard, or if the value is a collection, is larger than 64 KiB, or can't be
-   * decoded.
+   * The new value. It is undefined in these cases:
+   * - The watch has `values: false`.
+   * - The key has already changed again (a later event follows), or has moved to another shard.
+   * - The value is a collection, is larger than 64 KiB, or can't be decoded.
    */
   readonly value: T | undefined;
 }
@@ -114,9 +115,12 @@ export interface WatchScope {
   decode(entry: StoredEntry): Promise<unknown>;
 }
 
-/** Tag markers and the leases of background refreshes. A watch reports them only if it asks for `quorate:` keys explicitly. */
+/**
+ * Matches the SDK's internal keys, which are tag markers and the leases of background refreshes. A watch reports them
+ * only if it asks for `quorate:` keys explicitly.
+ */
 const INTERNAL_KEY = /^quorate:(tag|lease):/;
-/** The server gives this name to the write of a load lease. */
+/** The event name that the server uses when a loader's lease is written. */
 const LEASE_EVENT = 'lease';
 
 /** The queue's size limit. Each item counts `ITEM_BYTES` in addition to its key and value. */
@@ -125,13 +129,13 @@ const ITEM_BYTES = 256;
 const FILTERS_MAX = 64;
 const TYPE_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, number]) => [number, name]));
 
-/** An event, a gap, or only a new position. */
+/** An entry in the queue. It holds an event, a gap (`resync`), or only a new position. */
 interface Item {
   readonly clusterId: string;
   readonly shard: GroupId;
   readonly position: PositionMessage;
   readonly event: EventMessage | 'resync' | null;
-  /** The shard has left the watch. */
+  /** The shard no longer has any watched keys. */
   readonly hasEnded: boolean;
   next: Item | null;
 }
@@ -146,14 +150,17 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   private stream: WatchStream | null = null;
   private readonly form: WatchOptions['as'];
   private readonly showsInternalKeys: boolean;
-  /** The shard of each key that currently holds a load lease. The end of a lease isn't reported either. */
+  /**
+   * The keys that currently hold a loader's lease, each with its shard. The watch reports neither the start nor the end
+   * of a lease.
+   */
   private readonly leases = new Map<string, GroupId>();
   private taken = new WatchPosition();
   /** The cluster that `taken` belongs to, or empty while that is unknown. */
   private clusterId = '';
   /**
-   * Set if the application passed a position. It holds the shards in that position, and those already reported as
-   * `resync` because the position lacks them.
+   * Null unless the application passed a position as `from`. A shard that is missing from that position is reported
+   * once as `resync`. This set holds the shards that need no such report, or have already had it.
    */
   private resumed: Set<GroupId> | null = null;
   private readonly announced = new Set<GroupId>();
@@ -214,7 +221,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const { clock, runner, waits, dispatcher } = this.deps;
     const timeoutMs = runner.timeoutOf(options);
     const signal = readSignal(options?.signal);
-    // Probes count whole milliseconds.
+    // A probe's time is in whole milliseconds, so round up, and wait until a probe is sure to be later than the call.
     const calledAt = Math.ceil(clock.monoMs());
     await waits.sleep(2, signal);
     this.stream?.probe([]);
@@ -263,8 +270,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);
     for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
-    // A shard's first position bypasses the queue, so that every event's position includes that shard. It is stored
-    // with epoch 0, so that the epoch doesn't get ahead of the queued events.
+    // A shard's first position bypasses the queue, so that every event's position includes that shard. Its epoch (the
+    // shard map version) is stored as 0, so that the watch's epoch doesn't get ahead of the queued events.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');
@@ -414,20 +421,23 @@ function bytesOf({ event }: Item): number {
 
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
-/** After this many changes, plus one per shard, the changes are merged into a new map. */
+/**
+ * A `WatchPosition` merges its list of changes into a new map once the list is longer than this plus the number of
+ * shards.
+ */
 const CHANGES_MIN = 64;
 
 interface Change {
   readonly shard: GroupId;
-  /** Null if the shard has left the watch. */
+  /** The shard's new position, or null if the shard no longer has any watched keys. */
   readonly position: PositionMessage | null;
   readonly before: Change | null;
   readonly count: number;
 }
 
 /**
- * A watch's position in each shard. Every event has one, so creating the next one must be cheap. A `WatchPosition` is
- * therefore stored as a change to an earlier one, and is converted to text only on demand.
+ * A watch's position in each shard. Every event has its own `WatchPosition`, so creating one must be cheap. It is
+ * therefore stored as a change to the previous position, and is converted to text only on demand.
  */
 class WatchPosition {
   constructor(

@@ -2,8 +2,8 @@
  * Keeps one `Watch` call open, moving between nodes as needed, and passes on each shard's changes without gaps or
  * duplicates (docs/decisions/0048-watch.md).
  *
- * It sends a probe every two seconds. If a node has reported nothing for some shard by the next probe, it may be
- * partitioned from the others, so the stream moves to the next node.
+ * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
+ * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
 import { QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
@@ -22,8 +22,8 @@ const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
 /**
- * The watch fails once it has received more of these errors than there are nodes. A single one may come from a login
- * that just expired.
+ * Errors that make the watch fail permanently, once it has received more of them than there are nodes. A single such
+ * error isn't enough, because it may come from a login that has just expired.
  */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
@@ -39,8 +39,9 @@ export interface WatchedKeys {
 
 export interface WatchStreamOwner {
   /**
-   * `completeAt` is a time on this client's monotonic clock. With these changes, the owner has all of the shard's
-   * changes that were acknowledged before that time. It is null if the node didn't report one.
+   * Delivers one shard's changes. Including these, the owner now has all of the shard's changes that were acknowledged
+   * before `completeAt`. That is a time on this client's monotonic clock, or null if the message has no response to a
+   * probe.
    */
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
   /** Like `completeAt` in `onChanges`, but for all watched keys in all shards. */
@@ -119,7 +120,10 @@ export class WatchStream {
     this.probeRegularly();
   }
 
-  /** Requests a `completeAt` for these shards, or for all shards if the list is empty. Returns that time. */
+  /**
+   * Sends a probe, which asks these shards to report a `completeAt`. An empty list means all shards. Returns the time
+   * that they will report.
+   */
   probe(shards: readonly GroupId[]): MonoMs {
     // The probe's number encodes the time, so nothing has to be stored. It must not be 0.
     const probe = Math.floor(this.deps.clock.monoMs()) + 1;
@@ -127,7 +131,10 @@ export class WatchStream {
     return probe - 1;
   }
 
-  /** The owner gets no more calls, except for the remaining shards of a hand-over that is being delivered. */
+  /**
+   * Closes the stream. The owner gets no more calls, with one exception: if it is being notified of keys that moved
+   * between shards, it still gets the messages of all shards involved.
+   */
   close(): void {
     this.cancelTimer?.();
     this.cancelTimer = null;
@@ -166,7 +173,7 @@ export class WatchStream {
       this.owner.onChanges(told, changes.probe === 0 ? null : changes.probe - 1);
     }
     if (response.probe === 0 || stream !== this.stream) return;
-    // The node's list of shards may differ from this client's.
+    // All shards have responded. Clear the whole set, because the node's list of shards may differ from this client's.
     this.silent.clear();
     this.owner.onComplete?.(response.probe - 1);
   }

@@ -106,7 +106,7 @@ export const HELLO_REQUEST: pb.JsonMessageType<HelloRequest> = /* @__PURE__ */ p
 export interface HelloResponse {
   readonly self: Instance;
   readonly clusterId: string;
-  /** The instances without a cluster that have recently been in contact with the responder, including the responder. */
+  /** The servers that are waiting to join a cluster and have recently been in contact with the responder. The list includes the responder itself. */
   readonly waiting: readonly Instance[];
 }
 export const HELLO_RESPONSE: pb.JsonMessageType<HelloResponse> = /* @__PURE__ */ pb.messageType({
@@ -222,7 +222,7 @@ export interface InitRequest {
   readonly replicas: number;
   readonly waitMs: number;
   readonly allowFewer: boolean;
-  /** If set, the cluster is created only if at least this many servers are waiting for one, including the servers at all of the receiver's `--join` addresses. */
+  /** If set, the cluster is created only once at least this many servers are waiting to join it. They must include the servers at all of the receiver's `--join` addresses. */
   readonly nodes?: number | undefined;
 }
 export const INIT_REQUEST: pb.JsonMessageType<InitRequest> = /* @__PURE__ */ pb.messageType({
@@ -346,7 +346,7 @@ export const BOOTSTRAP_RESPONSE: pb.JsonMessageType<BootstrapResponse> = /* @__P
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { accepted: pb.SCALAR_SCHEMAS.bool, reason: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
-/** A group's configuration according to its leader. A request with version 0 changes nothing, and serves as a linearizable read of the cluster state. */
+/** A group's membership according to its leader. A request whose `configuration_version` is 0 changes nothing, and serves as a linearizable read of the cluster state. */
 export interface ReportRequest {
   readonly group: number;
   /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
@@ -566,7 +566,7 @@ export interface PlaceRequest {
   readonly prefix: string;
   /** For ADD. Default: the shard that already has the keys, or else a shard with few placements. */
   readonly shard?: number | undefined;
-  /** For ADD with a database. Its keys are never evicted, and popped elements that don't reach a client are redelivered. */
+  /** For ADD with a database, marks the database as a job queue. Its keys are never evicted, and popped elements that don't reach a client are redelivered. */
   readonly isQueue?: boolean | undefined;
   /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
   readonly forwarded?: boolean | undefined;
@@ -976,7 +976,7 @@ export interface VerifyResponse {
   readonly group: number;
   /** The index of the mark, which is the log entry at which the replicas are compared. */
   readonly index: number;
-  /** The first index at which the states are known to differ. 0 if they are equal or if that index is too old. */
+  /** The first log index at which the states are known to differ. 0 if the states are equal, or if they began to differ too long ago to tell where. */
   readonly differsFrom: number;
   readonly replicas: readonly ReplicaVerdict[];
 }
@@ -1303,7 +1303,7 @@ export const NODE_LOAD_RESPONSE_SHARD_SIZE: pb.JsonMessageType<NodeLoadResponseS
 export interface FenceRequest {
   readonly group: number;
   readonly replica: number;
-  /** The leader's term and configuration version during the check. The replica's must match. */
+  /** The leader's term and configuration version during the check. The replica is stopped only if it has the same term and version. */
   readonly term: number;
   readonly configurationVersion: number;
   /** True if the replica's memory is corrupt. False if its state differs from that of the other replicas. */
@@ -1515,7 +1515,7 @@ export interface OrderRequest {
   readonly plan: number;
   readonly group: number;
   readonly action: OrderAction;
-  /** For ADD and CHANGE, the configuration version that the order applies to. For SUCCEED, the recovered group's first version. */
+  /** For ADD and CHANGE, the configuration version that the order applies to. For SUCCEED, the recovered group's first configuration version. */
   readonly expectedVersion: number;
   readonly add: readonly ReplicaPlacement[];
   readonly promote: readonly number[];
@@ -1817,7 +1817,7 @@ export interface CutShard {
   readonly leader: number;
   /** True if a running hand-over is about to give the shard its first slots. */
   readonly isFilling: boolean;
-  /** The shard's prepared transactions that their home shards had already committed, each as DRIVER-SEQUENCE. */
+  /** The cross-shard transactions that are prepared in this shard and were already committed by their home shard, which decides the outcome. Each is a transaction ID of the form DRIVER-SEQUENCE (see docs/decisions/0116-transactions-across-shards.md). */
   readonly committed: readonly string[];
   readonly skipped: readonly CutSkipped[];
 }
@@ -1963,7 +1963,7 @@ export interface ShardAtRest {
   readonly position: ShardAtCut;
   /** The encoded slot ownership. See src/base/ownership.ts. */
   readonly ownership: Uint8Array;
-  /** The transactions that are prepared in this shard, and those whose commit is recorded in it. Each is DRIVER-SEQUENCE. */
+  /** The cross-shard transactions that are prepared in this shard (`prepared`), and those whose commit is recorded in it (`commits`). Each is a transaction ID, as in CutShard. */
   readonly prepared: readonly string[];
   readonly commits: readonly string[];
   /** The home shards of the prepared transactions. */
@@ -2392,7 +2392,7 @@ export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.
 });
 
 export interface HoldResponse {
-  /** The plan of a hand-over that must finish first, or 0 if there is none. No hold is granted while that plan is waiting. */
+  /** The ID of a plan that is moving keys between shards and must finish first, or 0 if there is none. If that plan is still waiting for earlier holds to end, the new hold isn't granted. */
   readonly runningPlan: number;
   readonly mapVersion: number;
 }
@@ -2421,7 +2421,7 @@ export interface BackupStatus {
   readonly ageMsMax: number;
   /** The latest cut that an archive has reported. Unset if there has been no archive. */
   readonly archive: ArchivedCut | null;
-  /** The time since that cut, and the lag at which the archive is considered behind (0 for no limit). */
+  /** The time since the archive's latest cut. The archive is considered behind once this time exceeds `archive_lag_ms_max`, where 0 means no limit. */
   readonly archiveLagMs: number;
   readonly archiveLagMsMax: number;
 }
@@ -2454,7 +2454,7 @@ export interface RestoreState {
   /** A random ID for each run of `quorate restore`. */
   readonly id: string;
   readonly backup: string;
-  /** The command-line arguments that locate the backup and its encryption key, and those that control the restore. */
+  /** `source` has the command-line arguments that locate the backup and its encryption key. `options` has the arguments that control the restore. */
   readonly source: string;
   readonly options: string;
   /** True if client requests are rejected during the restore. */
@@ -2502,7 +2502,7 @@ export type RestoreStateAction = keyof typeof RESTORE_STATE_ACTION;
 
 export interface RestoreStateRequest {
   readonly action: RestoreStateAction;
-  /** The ID of the restore to replace, or empty if there is none. */
+  /** The ID of the restore state that this request replaces, or empty if no restore is in progress. */
   readonly expected: string;
   /** If unset, the restore is marked as finished. */
   readonly restore: RestoreState | null;
@@ -2747,7 +2747,7 @@ export interface ClusterResponse {
   readonly restore?: RestoreState | undefined;
   /** Why the cluster is read-only, or empty if it accepts writes. */
   readonly readOnly: string;
-  /** If the cluster follows a source, the time up to which it has all of the source's writes, in milliseconds since the Unix epoch. Otherwise 0. */
+  /** If the cluster follows another cluster (`quorate follow`), it has all of the source's writes up to this time, in milliseconds since the Unix epoch. Otherwise 0. */
   readonly copiedUpToMs: number;
 }
 export const CLUSTER_RESPONSE: pb.JsonMessageType<ClusterResponse> = /* @__PURE__ */ pb.messageType({
@@ -2852,7 +2852,7 @@ export const NODE_INFO: pb.JsonMessageType<NodeInfo> = /* @__PURE__ */ pb.messag
 export interface ShardInfo {
   readonly id: number;
   readonly firstSlot: number;
-  /** Inclusive. Less than `first_slot` if the shard has no slots, either because a split is still filling it or because it was merged and will be deleted. */
+  /** Inclusive. Less than `first_slot` if the shard has no slots. That is the case while a split is still filling the shard, and after the shard was merged into another one. */
   readonly lastSlot: number;
   /** The leader's node ID, or 0 if the leader is currently unknown. */
   readonly leader: number;
@@ -3158,9 +3158,9 @@ export const MIGRATE_SHARD_REQUEST: pb.JsonMessageType<MigrateShardRequest> = /*
 
 export interface SplitShardRequest {
   readonly group: number;
-  /** The new shard's first slot. By default, the cluster picks the slot that evenly divides the data, or failing that, the load or the slots. */
+  /** The new shard's first slot. By default, the cluster picks the slot that divides the data in half. If the shard has too little data for that, it divides the load, or else the slots. */
   readonly at: number;
-  /** Used without `at`. The new shard gets one of this many equal parts, and the response's `later` lists the remaining splits. Default: 2. */
+  /** The number of equal parts to split the shard into, if `at` isn't set. This call splits off one part, and the response's `later` lists the remaining splits. Default: 2. */
   readonly parts: number;
   /** The new shard's nodes, with the preferred leader first. If empty, the cluster chooses them. */
   readonly nodes: readonly number[];
@@ -3200,7 +3200,7 @@ export interface MergeShardsRequest {
   readonly group: number;
   /** The adjacent shard, which is deleted after the merge. */
   readonly source: number;
-  /** See SplitShardRequest. */
+  /** Proceed even if this separates keys that transactions or scripts use together. */
   readonly force: boolean;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
@@ -3233,7 +3233,7 @@ export interface MoveSlotsRequest {
   readonly lastSlot: number;
   /** The shard that receives the slots. */
   readonly to: number;
-  /** See SplitShardRequest. */
+  /** Proceed even if this separates keys that transactions or scripts use together. */
   readonly force: boolean;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
@@ -3927,7 +3927,7 @@ export const PREFIXES_REQUEST: pb.JsonMessageType<PrefixesRequest> = /* @__PURE_
 });
 
 export interface PrefixesResponse {
-  /** The setting `keys.sampling`. While it is off, only `keys` and `memory_bytes` are measured. */
+  /** Whether the `keys.sampling` setting is on. While it is off, only `keys` and `memory_bytes` are measured. */
   readonly isSampling: boolean;
   /** The period that reads, misses and evictions cover: at most the last 20 minutes. */
   readonly windowMs: number;
@@ -3959,9 +3959,9 @@ export const PREFIXES_RESPONSE: pb.JsonMessageType<PrefixesResponse> = /* @__PUR
 export interface PrefixStats {
   /** The start of a key, up to and including its first colon. The empty prefix stands for all remaining keys. */
   readonly prefix: Uint8Array;
-  /** The user isn't allowed to read all keys with this prefix, so `prefix` is empty. */
+  /** True if the user has no permission to read all keys with this prefix. `prefix` is then empty. */
   readonly isHidden: boolean;
-  /** Includes the misses. */
+  /** The number of reads, including misses. */
   readonly reads: number;
   readonly misses: number;
   readonly evictedKeys: number;
@@ -4089,7 +4089,7 @@ export interface ContendedKey {
   /** True if the user has no permission to read the key. */
   readonly isHidden: boolean;
   readonly shard: number;
-  /** An estimate. */
+  /** The estimated number of conflicts on this key. */
   readonly conflicts: number;
 }
 export const CONTENDED_KEY: pb.JsonMessageType<ContendedKey> = /* @__PURE__ */ pb.messageType({
@@ -4157,7 +4157,7 @@ export interface Advice {
   readonly prefix: Uint8Array;
   /** True if the user has no permission to read keys with this prefix. `commands` is then empty too. */
   readonly isHidden: boolean;
-  /** What the advice concerns. Of the text fields, only this one and `commands` can contain a prefix. */
+  /** What the advice concerns. Only `subject` and `commands` can mention a key prefix; `what` and `next` never do. */
   readonly subject: string;
   readonly what: string;
   readonly next: string;
@@ -4335,7 +4335,7 @@ export interface ShardUsage {
   readonly lastSlot: number;
   /** The memory used by the shard's items. */
   readonly bytes: number;
-  /** False if `keys.sampling` is off, or if the node hasn't led the shard for a full step yet. */
+  /** Whether `load` was measured. False if `keys.sampling` is off, or if the node hasn't led the shard for a full step yet (see `load`). */
   readonly isMeasured: boolean;
   /** Key operations per second during the last step. A step is one sixth of `balance.windowMs`. */
   readonly load: number;
@@ -4398,7 +4398,7 @@ export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.me
 
 /** Keys that transactions or scripts have been using together across slots. */
 export interface KeyLink {
-  /** One bit for each database. */
+  /** The databases that the keys are in, as a bit mask with one bit per database. */
   readonly databases: number;
   readonly prefix: string;
   readonly usedMs: number;
@@ -4497,7 +4497,7 @@ export interface PrefixUsageInfo {
   readonly lateMsSum: number;
   readonly evictedKeys: number;
   readonly evictedBytes: number;
-  /** The number of misses on evicted keys, and how many of those would have been hits with 1.25, 1.5, 2 and 4 times as much memory. */
+  /** `evicted_misses` is the number of misses on evicted keys. `saved_misses` has four entries, which count how many of those misses would have been hits with 1.25, 1.5, 2 and 4 times as much memory. */
   readonly evictedMisses: number;
   readonly savedMisses: readonly number[];
 }
@@ -4687,7 +4687,7 @@ export const TRACED_COMMAND: pb.JsonMessageType<TracedCommand> = /* @__PURE__ */
 
 export interface ProfileRequest {
   readonly node: number;
-  /** Sample allocations that stay in memory instead of CPU time. */
+  /** Record a heap profile, which samples the allocations that stay in memory, instead of a CPU profile. */
   readonly isOfHeap: boolean;
   /** At most 5 minutes. */
   readonly durationMs: number;
@@ -4802,7 +4802,7 @@ export const CONTROL_SERVICE = {
   canStop: { path: '/quorate.v1.Control/CanStop', request: CAN_STOP_REQUEST, response: CAN_STOP_RESPONSE },
   /** Compares the state of a shard's replicas, and rehashes the data in their memory. */
   verify: { path: '/quorate.v1.Control/Verify', request: VERIFY_REQUEST, response: VERIFY_RESPONSE },
-  /** Nodes only, used by Verify. Mark goes to the shard's leader, and Audit goes to each replica's node. */
+  /** Nodes only, used by Verify. Mark asks the shard's leader for a log index at which to compare the replicas (the mark). Audit asks each replica's node for its state hash at that index. */
   mark: { path: '/quorate.v1.Control/Mark', request: MARK_REQUEST, response: MARK_RESPONSE },
   audit: { path: '/quorate.v1.Control/Audit', request: AUDIT_REQUEST, response: AUDIT_RESPONSE },
   /** Nodes only, used by the HTTP API. Returns this node's recent load and how much data it holds. */
@@ -4830,7 +4830,7 @@ export const CONTROL_SERVICE = {
   /** Sent to the meta group's leader. These record a completed backup and an archive's latest cut. */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
   archiveProgress: { path: '/quorate.v1.Control/ArchiveProgress', request: ARCHIVED_CUT, response: BACKUP_DONE_RESPONSE },
-  /** Sent to the meta group's leader. Delays splits, merges and other hand-overs during a restore. See docs/decisions/0115-changing-shards.md. */
+  /** Sent to the meta group's leader. Takes, renews or releases a hold, which delays splits, merges and other moves of keys between shards (hand-overs) during a restore. See docs/decisions/0115-changing-shards.md. */
   holdHandOvers: { path: '/quorate.v1.Control/HoldHandOvers', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Reads the state of a restore on any node, or changes it on the meta group's leader. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },
@@ -4879,7 +4879,7 @@ export const ADMIN_SERVICE = {
 } as const;
 
 export const MONITOR_SERVICE = {
-  /** Returns the cluster's event history. To follow it, repeat the call with `after_id` set to the last `last_id`. */
+  /** Returns the cluster's event history. To follow it, repeat the call with `after_id` set to the previous response's `last_id`. */
   events: { path: '/quorate.v1.Monitor/Events', request: EVENTS_REQUEST, response: EVENTS_RESPONSE },
   /** Returns the most frequently used keys of the last minute, and the largest keys. */
   topKeys: { path: '/quorate.v1.Monitor/TopKeys', request: TOP_KEYS_REQUEST, response: TOP_KEYS_RESPONSE },

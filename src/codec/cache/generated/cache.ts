@@ -22,7 +22,7 @@ export interface RequestHeader {
   readonly traceParent: string;
   /** The maximum age of a STALE read's result, in milliseconds. Default: 10,000. With 4294967295, any age is accepted, and the replica responds from its current state even if the shard has no leader. Ignored for other reads. */
   readonly maxStalenessMs: number;
-  /** Required with `session`. Copy both from the Session. */
+  /** Required with `session`. Copy this field and the next from the Session. */
   readonly sessionGrantedMs: number;
   readonly sessionLifetimeMs: number;
   /** Pipeline only. Requests a session, which arrives in the next response. */
@@ -85,13 +85,13 @@ export const OPEN_SESSION_REQUEST: pb.MessageType<OpenSessionRequest> = /* @__PU
   },
 });
 
-/** A session expires `lifetime_ms` after `granted_ms`, measured by each shard's log clock. Writes then fail with SESSION_EXPIRED, so open the next session before that. */
+/** A session expires `lifetime_ms` after `granted_ms`, according to the timestamps in each shard's log. Writes then fail with SESSION_EXPIRED, so open the next session before that. */
 export interface SessionMessage {
   readonly session: number;
   /** Milliseconds since the Unix epoch. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
-  /** Changes when keys move to another shard. After that, the session accepts only operations that set `shard`. */
+  /** The cluster's routing version, which changes when keys move to another shard. Once it has changed, this session works only for operations that set `shard`. */
   readonly routingVersion: number;
 }
 export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ pb.messageType({
@@ -171,7 +171,7 @@ export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
   /** The Redis database of all the keys, from 0 to 15. */
   readonly database: number;
-  /** The token of the only writer that a read-only cluster accepts (see the `readOnly` setting), or 0 for an ordinary transaction. It acts as a comparison, so the transaction is applied only while the shard is read-only with this writer. A transaction with a writer may be empty, and requires permission to change settings. */
+  /** The token of the only writer that a read-only cluster accepts (see the `readOnly` setting), or 0 for an ordinary transaction. The token is checked like a comparison: the transaction is applied only if the shard is read-only and has this token. A transaction with a writer may be empty, and requires permission to change settings. */
   readonly writer: number;
   /** Declares that all operations are gets. The transaction then bypasses the log, and works on a read-only cluster. */
   readonly isRead: boolean;
@@ -179,20 +179,20 @@ export interface TransactionComparisons {
   readonly withExpiryTimes: boolean;
   /** If set, a node of any other cluster rejects the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** A byte range to read, used with `with_expiry_times`. If the length isn't 0, each get can read a key of any type and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, `version` is the key's version, and `number` is the length of the whole string or piece. */
+  /** Makes each get read only this byte range of its value. Use it with `with_expiry_times`. If the length isn't 0, a get can read a key of any type, and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, and `version` is the key's version. `number` is the length of the whole string, or of the collection's piece (see `element_index`). */
   readonly rangeOffset: number;
   readonly rangeLength: number;
   /** Makes each set append its value to the key and return the new length in `number`. Requires permission to change settings. */
   readonly isAppend: boolean;
-  /** If set, each set renames this key to the operation's key instead of storing a value. Requires permission to change settings. */
+  /** If set, each set operation renames the key `rename_from` to the operation's key, instead of storing a value. Requires permission to change settings. */
   readonly renameFrom: Uint8Array;
-  /** A collection is read in pieces (see docs/internals/formats.md). The range refers to the piece that starts at this element. */
+  /** A collection is read in pieces (see docs/internals/formats.md). The byte range refers to the piece that starts at the element with this index. */
   readonly elementIndex: number;
   /** Makes the leader retain this version of the collection until its last piece has been read, or until 30 seconds pass without a read. */
   readonly keepsVersion: boolean;
   /** The retained version to read. If the leader no longer has it, the current version is read instead. */
   readonly keptVersion: number;
-  /** One byte per operation. For a set whose value is a piece of a collection, 1 marks the last or only piece and 2 marks an earlier piece. All other operations have 0. After an earlier piece, the result's `number` is the staging key's new version. It is -1 if the staging key was lost. Requires permission to change settings. */
+  /** Used to write collections in pieces, with one byte per operation. The byte is 1 for a set operation whose value is a collection's last or only piece, 2 for an earlier piece, and 0 for any other operation. Earlier pieces are collected under `staging_key`. For an earlier piece, the result's `number` is the staging key's new version. `number` is -1 if the staging key was lost. Requires permission to change settings. */
   readonly pieceKinds: Uint8Array;
   /** The key that holds the earlier pieces, and its version. The version is 0 for the first piece. */
   readonly stagingKey: Uint8Array;
@@ -343,7 +343,7 @@ export interface ScanPage {
   readonly nowMs: number;
   /** The exclusive end of this page's slots. It is lower than requested if another shard owns the remaining slots. */
   readonly endSlot: number;
-  /** Identifies the placements that were used to assign keys to slots, or 0 if there are none. If it changes between pages, restart the scan. */
+  /** A hash of the placements that were used to assign keys to slots, or 0 if there are none. If it changes between pages, restart the scan. */
   readonly placementsDigest: number;
 }
 export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageType({
@@ -419,9 +419,9 @@ export interface WatchRequest {
   readonly withValues: boolean;
   /** To resume a watch, pass the last position received for each shard that hasn't `ended`. Positions are valid on every node of the cluster. */
   readonly from: readonly ShardPosition[];
-  /** By default, a shard without a position in `from` starts with new changes. With this flag, it starts with the oldest change that it has retained since its watched keys last moved. */
+  /** By default, only new changes are sent for a shard that has no position in `from`. With this flag, such a shard starts with its oldest retained change. It goes back no further than the last time that its watched keys moved. */
   readonly fromOldest: boolean;
-  /** Checks that the client is up to date. Use a higher number for each probe. A shard returns this number, or a later one, after sending all changes that were acknowledged before this request was sent. */
+  /** Sends a probe, which checks that the client is up to date. Use a higher number for each probe. Each shard first sends all changes that were acknowledged before this request was sent. It then returns this number, or the number of a later probe. */
   readonly probe: number;
   /** The shards that should return the probe. Default: all shards. */
   readonly probeShards: readonly number[];
@@ -464,7 +464,7 @@ export interface PositionMessage {
   readonly index: number;
   readonly term: number;
   readonly version: number;
-  /** The shard map version up to which the watch has followed keys that moved between shards. */
+  /** The version of the shard map that this position is based on. The watch has followed all moves of keys between shards up to that version. */
   readonly epoch: number;
 }
 export const POSITION_MESSAGE: pb.MessageType<PositionMessage> = /* @__PURE__ */ pb.messageType({
@@ -507,7 +507,7 @@ export const SHARD_POSITION: pb.MessageType<ShardPosition> = /* @__PURE__ */ pb.
 
 export interface WatchResponse {
   readonly shards: readonly ShardChangesMessage[];
-  /** The client now has all changes, from every shard, that were acknowledged before it sent this probe. */
+  /** If set, the number of a probe that all shards have returned. The client now has all changes that were acknowledged before it sent that probe. */
   readonly probe: number;
 }
 export const WATCH_RESPONSE: pb.MessageType<WatchResponse> = /* @__PURE__ */ pb.messageType({
@@ -574,7 +574,7 @@ export interface EventMessage {
   readonly value: Uint8Array;
   /** The key's database. Set only with `all_databases`. */
   readonly database: number;
-  /** The event's name in Redis keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for string writes, deletions and expirations. When a command removes a collection's last element, the event has that command's name and the type DELETED. Writing an SDK loader's lease, which is a placeholder rather than a value, has the name `lease`. */
+  /** The event's name in Redis keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for string writes, deletions and expirations. When a command removes a collection's last element, the event has that command's name and the type DELETED. The name is `lease` when the SDK writes a placeholder to show that it is loading the key. */
   readonly name: string;
 }
 export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.messageType({
@@ -1198,7 +1198,7 @@ export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
 
 export interface StoredEntry {
   readonly kind: number;
-  /** Empty for a value that was stored as is. */
+  /** The name of the codec that encoded `payload`. Empty for a value that was stored as is. */
   readonly codec: string;
   readonly isCompressed: boolean;
   /** The entry is stale once its remaining TTL drops below this value. This way, staleness depends on the cluster's clock rather than the client's. */
@@ -1229,7 +1229,7 @@ export const STORED_ENTRY: pb.MessageType<StoredEntry> = /* @__PURE__ */ pb.mess
   },
 });
 
-/** A tag, and the generation that its marker had before the value was loaded. */
+/** A tag, and its generation from before the value was loaded. The generation is a number in the tag's marker key, which changes when the tag is invalidated. */
 export interface StoredTag {
   readonly name: string;
   readonly generation: number | bigint;
