@@ -12,7 +12,7 @@ import type { Instance } from '../ports/index.js';
 import { planFirstPlacement, slotRanges, type PlacementNode } from '../topology/index.js';
 import { planMetaVoters, votersAfter } from './planning/placement-view.js';
 
-/** A new cluster's meta group has this many voters if there are enough nodes, and one otherwise. */
+/** A new cluster's meta group has this many voters if there are enough machines. Otherwise, it has one voter. */
 const META_VOTERS = 3;
 
 export interface GenesisOptions {

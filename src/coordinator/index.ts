@@ -1,5 +1,6 @@
 /**
- * Level 6: cluster-wide decisions, such as the initial state, which nodes hold which replicas, and which replicas lead.
+ * Level 6 (see docs/architecture.md): cluster-wide decisions, such as the initial state, which nodes hold which
+ * replicas, and which replicas lead.
  */
 export {
   hasRoomForCopy,

@@ -3,9 +3,9 @@ import type { GroupId, MonoMs, ReplicaId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host, LeaderTransferRequest } from '../host/index.js';
 
-/** The cooldown after a replica becomes leader, or after the last attempt to transfer its leadership. */
+/** How long a replica keeps its leadership after it becomes leader, or after the last attempt to transfer it. */
 const TENURE_MS = 10_000;
-/** The cooldown on a node that shouldn't lead any groups. */
+/** Replaces `TENURE_MS` on a node that shouldn't lead any groups. */
 const SHORT_TENURE_MS = 250;
 /**
  * A restarted node doesn't get leadership back until it has been up for this long, because its code still needs to be
@@ -16,7 +16,10 @@ const UP_FOR_MS = 10_000;
 const PAUSE_MS = 500;
 /** Groups checked per poll. */
 const GROUPS_PER_POLL = 64;
-/** Transfers started per poll, for quiesced groups and on a node that shouldn't lead any groups. */
+/**
+ * The maximum number of transfers started per poll for quiesced groups, or on a node that is draining or unreachable.
+ * These transfers don't wait for `PAUSE_MS`.
+ */
 const TRANSFERS_PER_POLL = 8;
 
 export interface LeaderBalanceDeps {

@@ -13,7 +13,10 @@
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
-/** The fraction of the limit that is reserved for garbage and the index, on top of the items' charges. */
+/**
+ * The fraction of the limit that is reserved for garbage and the index. The rest is for the items' charges (the size of
+ * each key and value, plus a fixed overhead).
+ */
 const OVERHEAD_RATIO = 1 / 8;
 /** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
@@ -22,7 +25,9 @@ const FLOOR_ITEMS = 64;
 const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /** This fraction of a limit is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
-/** A shard whose budget is full gets this multiple of its usage. */
+/**
+ * When memory is divided by usage, a shard whose budget is full counts with this multiple of its usage, so it can grow.
+ */
 const WANT_RATIO = 1.25;
 /**
  * Placed job queues get this multiple of their usage before other shards get anything, because they can't evict to free
@@ -39,8 +44,9 @@ const MOVE_RATIO = 0.1;
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
 /**
- * During a hand-over, shards that are waiting for memory first take what has been released, unless the shortfall would
- * exceed this fraction.
+ * During a hand-over, shards that are waiting for memory first take what has already been released. Small reductions of
+ * other shares are written only if the node is short by more than this fraction of the memory that they are waiting
+ * for.
  */
 const LACKING_RATIO = 1 / 8;
 /** A copy leaves this fraction of its target's budget for the target's clients. */
@@ -79,8 +85,9 @@ export interface Copy {
   /** The fraction of a node's limit that caches may have to evict for the copy. Unlimited by default. */
   readonly evictedRatioMax?: number;
   /**
-   * The first reports since the copy started. A cache fills whatever it is given, including the memory meant for the
-   * copy, so its growth since then has lower priority than the copy.
+   * The shards' first reports since the copy started. A cache fills all the memory that it is given, including the
+   * memory meant for the copy. Whatever a cache has gained since these reports therefore has lower priority than the
+   * copy.
    */
   readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
@@ -174,8 +181,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const isHandingOver = (inputs.copy ?? null) !== null;
   const moveRatio = isHandingOver ? HAND_OVER_MOVE_RATIO : MOVE_RATIO;
 
-  // The memory that is committed on each node. It goes to another shard only after the leader has confirmed that it is
-  // free.
+  // The memory that shards have been given on each node. It goes to another shard only after the current holder's
+  // leader has confirmed that it is free.
   const taken = new Map<NodeId, number>();
   const isSettled = (group: GroupId): boolean => {
     const share = shares.get(group);
@@ -203,8 +210,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
     const neededSum = sumOf(groups.map(needed));
-    // No share grows while another is unconfirmed, so if shares tracked every client write, a target would never get
-    // any memory.
+    // Tolerate a small shortfall during a hand-over. No share can grow while a change to another share on the node is
+    // unconfirmed. If shares were adjusted after every client write, a target would therefore never get any memory.
     const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
     // Small changes are normally skipped. Together, though, they may exceed the node's memory or starve a shard that is
@@ -341,13 +348,19 @@ function groupsByNode(shards: readonly MetaShard[]): Map<NodeId, GroupId[]> {
 
 /** What a shard needs on one node during a hand-over. */
 interface Need {
-  /** The data that it holds and can't evict. This includes `strays`, unless they can move to disk. */
+  /**
+   * The data that the shard holds and can't evict. This includes `strays` (keys that it stores but doesn't own), unless
+   * they can move to disk.
+   */
   readonly kept: number;
   readonly strays: number;
-  /** The data that it can evict: the amount when the copy started, and its growth since. */
+  /** The data that the shard can evict: the amount when the copy started, and its growth since. */
   readonly evictable: number;
   readonly gained: number;
-  /** The data that remains to be copied to it. The evictable part shrinks when this node makes the source evict. */
+  /**
+   * The data that remains to be copied to the shard. `comingEvictable` is the part that sources on this node can evict,
+   * so it shrinks when their shares do. `comingKept` is the rest.
+   */
   readonly comingKept: number;
   readonly comingEvictable: number;
   readonly isUnderPressure: boolean;
@@ -387,14 +400,18 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
   return { ...own, comingKept: coming - comingEvictable, comingEvictable };
 }
 
-/** Serves unevictable data first, then the copy, then caches. The rest is divided as usual. */
+/**
+ * Divides `total` during a hand-over. Data that can't be evicted is served first, then the copy, then caches. Any
+ * remaining memory is divided as usual.
+ */
 function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
   const floor = Math.min(d.floor, (total * HEADROOM_RATIO) / needs.length);
   const tiers: ((need: Need) => number)[] = [
     ({ kept }) => kept,
     ({ kept }) => kept * HEADROOM_RATIO,
     ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
-    // More data may arrive than expected.
+    // A target that is still under pressure after receiving all the expected data gets extra memory, because more may
+    // arrive.
     ({ isUnderPressure, strays, comingKept, comingEvictable }) =>
       floor + (isUnderPressure && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,

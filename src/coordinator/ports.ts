@@ -28,7 +28,9 @@ export interface CoordinatorSettings {
 export interface CopyMemory {
   /** Why the copy can't fit. Null if it fits or that isn't known yet. */
   whyOutOfMemory(): string | null;
-  /** Whether the targets have memory for more, given that the current attempt has read this much. */
+  /**
+   * Whether the targets have memory for more keys, given the keys and bytes that the current attempt has already read.
+   */
   hasRoom(keys: number, bytes: number): boolean;
 }
 

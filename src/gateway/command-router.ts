@@ -110,7 +110,10 @@ export class CommandRouter {
     this.stepSoon(route);
   }
 
-  /** Queues a write that is in doubt, so that its outcome is requested from the next leader. */
+  /**
+   * Queues a write that is in doubt, which means that its response was lost. Its outcome is requested from the next
+   * leader.
+   */
   resolveLater(row: number, suggested: NodeId): void {
     const route = this.takeBack(row, suggested);
     route.holdInDoubt(this.deps.table.handleOf(row));
@@ -294,7 +297,8 @@ export class CommandRouter {
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
     const target = this.leaderOf(route);
-    // Don't time out on the local replica, which learns the fate of its entries as soon as a leader contacts it.
+    // Keep waiting for the local replica while no other leader is known. It learns whether its entries were committed
+    // as soon as a leader contacts it.
     const { nodeId } = this.deps;
     if (route.target === nodeId && (target === 0 || target === nodeId)) route.restartGrace(nowMs);
     return route.step(target, this.viaOf(target), nowMs);
@@ -341,8 +345,8 @@ export class CommandRouter {
   }
 
   /**
-   * Stops waiting for an unresponsive target. Its pending writes are resolved if they are in the node's session. The
-   * outcome of any other write is unknown.
+   * Stops waiting for an unresponsive target. If a pending write is in the node's session, its outcome is looked up
+   * later. Any other write fails with OUTCOME_UNKNOWN.
    */
   private giveUp(route: ShardRoute): void {
     const { table, answers, forwarder, sessionWrites } = this.deps;
@@ -406,8 +410,8 @@ export type RouteStep = 'wait' | 'give_up' | 'resume';
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
  *   is abandoned after `REROUTE_GRACE_MS`.
- * - Before that, the writes in doubt are resolved (session-writes.ts). Each one then either has its result or counts as
- *   rejected.
+ * - Before anything is resent, the outcomes of writes whose responses were lost are looked up (session-writes.ts). Each
+ *   of these writes in doubt then either has its result or counts as rejected.
  * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
  */
 export class ShardRoute {
@@ -433,8 +437,8 @@ export class ShardRoute {
   /** Handles of the writes that wait to be resolved. */
   private inDoubt: number[] = [];
   /**
-   * For each connection with other pending commands, the last command that ran or may have run. The map is weak because
-   * connections close.
+   * For each connection, the sequence of its latest command that ran or may have run. It is recorded only if the
+   * connection has other pending commands. The map is weak because connections close.
    */
   private lastRun = new WeakMap<PendingCounts, number>();
   /** Whether `lastRun` has any elements. */
@@ -572,7 +576,8 @@ export class ShardRoute {
    */
   step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
     if (this.unanswered === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
-    // Sending the request again wouldn't make a slow leader any faster.
+    // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
+    // faster.
     if (this.isResolving && target === this.target) return 'wait';
     // The target is the same node, but the path has changed. It will still respond to the commands on the old path, and
     // commands on the new path must not overtake them.

@@ -59,8 +59,8 @@ import type { ResultSink } from './pending-commands.js';
 /** The size of an array's or table's tag and count. */
 const ARRAY_HEAD_BYTES = 5;
 /**
- * Each piece of an XREAD repeats the command's options. This limit allows the 4,096 streams that a new cross-shard
- * XREAD may read.
+ * The limit on the number of streams times the number of options, because each piece of an XREAD repeats the options.
+ * It is enough for the 4,096 streams that a new cross-shard XREAD may read.
  */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 
@@ -97,14 +97,14 @@ export type Indivisible = 'severalShards' | 'otherKeys';
 export interface Key {
   readonly database: number;
   readonly bytes: Uint8Array;
-  /** For a watched key. */
+  /** For a watched key, the version that it must still have. */
   readonly version?: number;
 }
 
-/** A call, a script or a transaction without a session. */
+/** A parsed request without a session: a single command (a call), a script or a transaction. */
 export interface Parsed {
   readonly request: Uint8Array;
-  /** The declared keys. For a transaction, these are its watched keys and its writer. */
+  /** The declared keys. For a transaction, these are its watched keys and its writer token (see `WRITER_DATABASE`). */
   readonly keys: readonly Key[];
   readonly command?: Command | undefined;
   /** A call's arguments, or a script's arguments after its keys. */
@@ -126,8 +126,8 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 }
 
 /**
- * Predicts how a sealed shard that is about to own `next` will handle the request. Returns `unknown` if that depends on
- * keys that the request doesn't declare.
+ * Predicts how a sealed shard will handle the request, given the keys that it is about to own (`next`). Returns
+ * `unknown` if the answer depends on keys that the request doesn't declare.
  */
 export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
   const parsed = parse(request);
@@ -165,7 +165,10 @@ function areInOneShard(slots: readonly Slot[], map: ShardMap): boolean {
   return slots.every((slot) => map.shardIdOfSlot(slot) === map.shardIdOfSlot(slots[0] as Slot));
 }
 
-/** Numbers the shards of the slots in the order in which they first occur. */
+/**
+ * Groups the slots by shard, numbering the groups in order of first occurrence. `groupOf` has each slot's group, and
+ * `groupSlots` has each group's first slot.
+ */
 export function groupByShard(
   slots: readonly Slot[],
   map: ShardMap,
@@ -250,8 +253,8 @@ function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placemen
 }
 
 /**
- * Divides a command on all of a shard's keys among the shards that now own those keys, provided that they own no other
- * keys.
+ * Divides a command that applies to all of a shard's keys, such as DBSIZE, among the shards that now own those keys.
+ * Returns `otherKeys` if those shards also own other keys.
  */
 function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): Division | Indivisible {
   const shards = map.shards.filter(
@@ -335,7 +338,8 @@ export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[]
 }
 
 /**
- * If `origin` is given, the first use of each script includes its text, which then applies to the whole transaction.
+ * Builds a transaction. If `origin` is given, each script's text is included the first time that the script is used.
+ * Later commands in the transaction can then use it too.
  */
 export function transactionOf(
   slot: Slot,

@@ -7,7 +7,7 @@ import type { Span } from '../ports/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
 
-/** For commands that go to every shard, such as DBSIZE and FLUSHALL. */
+/** A shard and its slots, for commands that go to every shard, such as DBSIZE and FLUSHALL. */
 export interface ShardRange {
   readonly shard: number;
   readonly firstSlot: Slot;
@@ -16,9 +16,9 @@ export interface ShardRange {
 }
 
 /**
- * Marks a write whose caller waits for its outcome through any outage. Its deadline only limits how long it may be
- * sent. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node stops or its
- * session expires first.
+ * Marks a write whose caller waits for its outcome, however long an outage lasts. The deadline only limits until when
+ * the write may be sent. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node
+ * stops or its session expires first.
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 
@@ -30,8 +30,8 @@ export interface CommandGateway {
    * submitted.
    *
    * During a hand-over, the command waits and then follows its keys, or its slot if it has no keys. The exception is a
-   * command on all of a shard's keys, such as DBSIZE. It either runs on exactly the keys that the current map assigns
-   * to the shard, or fails with `STALE_MAP` if the map changes.
+   * command that applies to all of a shard's keys, such as DBSIZE. It either runs on exactly the keys that the current
+   * map assigns to the shard, or fails with `STALE_MAP` if the map changes.
    *
    * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`. A follower or stale read
    *   sees the writes submitted before it, and may also see writes submitted after it.

@@ -417,7 +417,7 @@ export class Gateway implements CommandGateway, CommandSink {
     return row;
   }
 
-  /** Without a `view` the command is never rerouted. */
+  /** Adds a command to the table and routes it. Without a `view`, the command is never rerouted. */
   private submitTo(
     shard: GroupId,
     view: ShardView | null,
@@ -445,15 +445,15 @@ export class Gateway implements CommandGateway, CommandSink {
     if (view !== null) {
       const { heldFrom } = sink.unanswered;
       table.setRouting(row, view, slot);
-      // A follower or stale read needs no route tag, and therefore no leader. It waits only for its own connection's
-      // commands.
+      // A follower or stale read needs no route tag, so it doesn't wait for the leader to report one. It is held only
+      // if its connection's earlier commands are being rerouted.
       const mayPass = mayBeHere && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
         return this.rerouter.hold(row, bytes, start, end);
     }
     if (mayBeHere && router.readHere(handle, bytes, start, end, flags)) return;
     if (view === null || mayBeHere) return router.submit(handle, bytes, start, end, flags);
-    // The router copies the bytes, so the tag can be written temporarily into the caller's buffer.
+    // The router copies the bytes, so the route tag can be written temporarily into the caller's buffer.
     putRouteTag(bytes, start, view.tag);
     router.submit(handle, bytes, start, end, flags);
     putRouteTag(bytes, start, 0);

@@ -45,20 +45,23 @@ export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 export const Mark = {
   /** The write is never sent without a session. */
   needsSession: 1,
-  /** The write is a plain pop, which can be undone. */
+  /** The write is a plain pop, such as LPOP, which can be undone. Moves, scripts and stream reads can't be. */
   pop: 2,
   /** See `AWAITS_OUTCOME`. */
   awaitsOutcome: 4,
   /**
-   * An attempt may have run, but its response was lost. A rejected `resolve` doesn't prove that the write had no
-   * effect.
+   * An attempt may have run, but its response was lost. The mark stays if the shard rejects the lookup (`resolve`),
+   * because that doesn't prove that the write had no effect.
    */
   inDoubt: 8,
   /** The deadline has passed or the caller is gone. The outcome is still needed, but the write isn't resent. */
   late: 16,
   /** The last attempt was rejected because the shard couldn't store its session or its reply. */
   waitsForRoom: 32,
-  /** The command was sent to a sealed shard, and may use a key that is moving. Reads get this mark too. */
+  /**
+   * The command was sent to a shard that is sealed for a hand-over, and may use a key that is moving. Reads get this
+   * mark too.
+   */
   mayMeetSeal: 64,
 } as const;
 
@@ -69,11 +72,14 @@ export const NEVER = 2 ** 30 - 1;
 
 /** The gateway's view of a shard. It is valid as long as the shard serves the same keys (rerouting/rerouter.ts). */
 export class ShardView {
-  /** The shard's route tag. It is 0 until the shard has reported a tag that matches `keys`. */
+  /**
+   * The shard's route tag, which changes whenever the shard starts or stops serving some keys. It is 0 until the shard
+   * has reported a tag that matches `keys`.
+   */
   tag = 0;
   /**
-   * Numbers the views in the order in which they were confirmed to be open, meaning unsealed and consistent with the
-   * map.
+   * A counter value that orders the views by when they were confirmed to be open. A view is open if its shard is
+   * unsealed and agrees with the map. `NEVER` until then.
    */
   openedAt = NEVER;
   /** What the shard is about to own, if it is sealed. */
@@ -110,7 +116,10 @@ export class PendingTable {
   private tokens = new Float64Array(this.capacity);
   private shards = new Int32Array(this.capacity);
   private states = new Uint8Array(this.capacity);
-  /** `write`, or a read's requested flags. `readInLog` is added once a read is sent through the log (commands.ts). */
+  /**
+   * Each command's flags (group/commands.ts): `write`, or a read's requested flags. `readInLog` is added once a read is
+   * sent through the log.
+   */
   private flags = new Float64Array(this.capacity);
   private deadlines = new Float64Array(this.capacity);
   private sequences = new Float64Array(this.capacity);
@@ -144,7 +153,8 @@ export class PendingTable {
   }
 
   /**
-   * True if front ends should stop submitting. The remaining rows are reserved for more parts of commands in progress.
+   * True if front ends should stop submitting. The remaining rows are reserved for the rest of any multi-part commands
+   * that have already started.
    */
   get nearlyFull(): boolean {
     return this.count >= ROWS_MAX - ROWS_RESERVED;
@@ -591,11 +601,11 @@ export class PendingCounts {
   ordered = 0;
   /** The newest command's row, or -1 if there is none. The gateway's table maintains it. */
   firstRow = -1;
-  /** New commands are held unless their shard's `openedAt` is below this. */
+  /** A new command is held in the rerouter if its shard's `ShardView.openedAt` is at least this value. */
   heldFrom = NEVER;
   /**
-   * Lets leaders identify the commands that must stay behind one that is waiting for a lock. Connections may share a
-   * lane. It is 0 until the first command is sent.
+   * A number that is sent with the connection's commands. While a command waits for a lock, the leader keeps later
+   * commands with the same lane behind it. Connections may share a lane. It is 0 until the first command is sent.
    */
   lane = 0;
   /**
@@ -674,7 +684,7 @@ export class CommandSpans {
     private readonly stages: CommandStages,
   ) {}
 
-  /** Ends the span when the command ends. */
+  /** Starts tracking the command. Its span is ended when the command finishes. */
   add(token: number, span: Span | null): void {
     if (span !== null) this.commands.set(token, { span, forward: null, local: null });
   }
@@ -712,7 +722,7 @@ export class CommandSpans {
     this.commands.set(newToken, command);
   }
 
-  /** Null unless the command is traced. */
+  /** Returns the command's span, or null if the command isn't traced. */
   spanOf(token: number): Span | null {
     return this.commands.get(token)?.span ?? null;
   }

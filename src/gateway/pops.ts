@@ -25,7 +25,7 @@ import {
   type ResultSink,
 } from './pending-commands.js';
 
-/** How long a put-back waits for its connection's other pops, whose elements have to be put back first. */
+/** The longest time that a put-back waits for its connection's later pops, whose elements have to be put back first. */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
 /** The approximate size limit of a `putBack` command that contains several pops. */
@@ -123,7 +123,8 @@ export class Pops {
 
 /**
  * One shard's pops that have to be undone. One command is in flight at a time, and is retried until a shard has applied
- * it. A pop that the shard has recorded goes back to that shard. Any other pop goes to its key's current owner.
+ * it. A pop that the shard has recorded as unsettled goes back to that shard. Any other pop goes to its key's current
+ * owner.
  */
 class PutBackQueue implements ResultSink {
   readonly unanswered = new PendingCounts();
@@ -188,11 +189,12 @@ class PutBackQueue implements ResultSink {
     this.sent = [];
     const counts = readPutBackResult(bytes, start, end, sent.length);
     if (counts !== null) deps.putBack.inc(counts.undoneCount);
-    // The outcome is unknown only if the session has expired. The shard then redelivers the pops that it has recorded.
+    // If the outcome is unknown, the pops aren't retried. That happens only if the session has expired, and the shard
+    // then redelivers the pops that it has recorded.
     const doneCount =
       counts?.doneCount ??
       (isDefiniteFailure(bytes, start) || isLockedResult(bytes, start) ? 0 : sent.length);
-    // A shard is retired only after all of its recorded pops are gone.
+    // Don't retry recorded pops on a retired shard. A shard is retired only after all of its recorded pops are gone.
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {
       const isRecorded = pop.result === null;

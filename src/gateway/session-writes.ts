@@ -11,7 +11,7 @@
  * resend a list of rejected commands in their original order.
  *
  * Every forwarded write uses a session. If this node leads the shard, the replica's own log shows the outcome, so only
- * writes that must not lose their replies pay for a session.
+ * writes that must not lose their replies, such as pops, use a session.
  */
 import {
   ByteReader,
@@ -84,7 +84,7 @@ export class SessionWrites {
     if (!isNeeded && (session.isFull || session.isRefused)) return false;
     table.setSession(row, session, session.begin());
     table.unmark(row, Mark.waitsForRoom);
-    // For other commands, the forwarder keeps the bytes until the deadline.
+    // Copy only the commands that need it. For all others, the forwarder keeps the bytes until the deadline.
     const mustKeep = isLocal || table.has(row, Mark.pop | Mark.awaitsOutcome);
     if (mustKeep && table.commandOf(row) === null) table.setCommand(row, this.slab.copy(bytes, start, end));
     this.wrapInSession(row, bytes, start, end);
@@ -188,8 +188,8 @@ export class SessionWrites {
   }
 
   /**
-   * The shard rejected `resolve` because of overload or another lasting condition. Returns false if the write is
-   * abandoned.
+   * Called when the shard rejected `resolve` because of overload or another lasting condition. Returns false if the
+   * lookup won't be retried.
    */
   onResolveRefused(row: number): boolean {
     return this.outlastDeadline(row) && this.onLost(row);
@@ -229,7 +229,10 @@ export class SessionWrites {
   }
 }
 
-/** A malformed command is sent unchanged, and `settle` is safe to retry without a session. */
+/**
+ * Whether the node's session can be added to the write. A malformed command is sent unchanged, and `settle` is safe to
+ * retry without a session.
+ */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.settle;
 }

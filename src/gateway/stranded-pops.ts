@@ -46,7 +46,7 @@ export class StrandedPops {
 
   constructor(private readonly deps: StrandedPopsDeps) {}
 
-  /** Also retries failed commands. */
+  /** Sends stranded pops to their new owners, and retries commands that failed. */
   poll(): void {
     for (const shard of this.arrived.keys()) this.settle(shard, null);
     for (const replica of this.deps.replicas()) this.sendNext(replica);
@@ -81,7 +81,10 @@ export class StrandedPops {
     });
   }
 
-  /** If `replica` is given, it is checked for more stranded pops afterward. */
+  /**
+   * Settles the pops that have reached their new owner. If `replica` is given, it is then checked for more stranded
+   * pops.
+   */
   private settle(shard: GroupId, replica: Leader | null): void {
     if (this.busy.has(shard)) return;
     const { session, sequences } = this.arrived.get(shard) as Arrived;

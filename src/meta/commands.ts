@@ -13,7 +13,7 @@
  * The other commands are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts. state.ts
  * describes the encoding of users and skipped requests.
  *
- * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
+ * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for command kinds 1 to 8)
  *         u8 6                                            malformed; nothing changed
  *         u8 7 | u8 reason | string16 message | u32 0     rejected; nothing changed (like a shard's `failed` result)
  */
@@ -106,7 +106,7 @@ export function encodeShares(seen: MapVersion, shares: readonly NewShare[]): Uin
   return w.take();
 }
 
-/** `version` is the version of the table that the new table was derived from. */
+/** `users.version` is the version of the existing table that the new table was derived from. */
 export function encodeStoreUsers(users: StoredUsers): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(CommandKind.storeUsers);
@@ -202,8 +202,9 @@ function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutc
 function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest): MetaOutcome {
   const { skipped = [], mapVersion } = state;
   if (isSkipped(state, request)) return { state, nodeId: 0 };
-  // Reject the command if the map has changed since the replicas were queried. A restarted node may have retried the
-  // request, and a new member wouldn't have been queried.
+  // Reject the command if the map has changed since the replicas were queried, because their responses may be out of
+  // date. A node that has restarted since then may have applied the request after all, and a new member wasn't queried
+  // at all.
   if (seen !== mapVersion)
     return refused(state, 'REFUSED', 'the cluster changed while the replicas were being checked; try again');
   if (skipped.length >= SKIPPED_REQUESTS_MAX)
@@ -244,14 +245,17 @@ function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers
 //
 // Checks whether a report of a group's configuration could have come from its leader. The meta group knows about groups
 // only through these reports, so it rejects anything that a group never does: listing a replica twice, moving one to
-// another node, having no voters, or increasing numbers by too much.
+// another node, having no voters, or raising its version or replica ids by too much.
 
 /**
- * How many changes the meta group may have missed. It initiates most changes itself. A group makes its own changes only
- * to replace suspect replicas, at three versions each.
+ * The maximum number of a group's configuration versions that the meta group may have missed. The meta group initiates
+ * most changes itself. A group changes on its own only to replace a suspect replica, which takes three versions.
  */
 const VERSIONS_MISSED_MAX = 1_000;
-/** A recovery jumps to much higher numbers (recoveries.ts), and the meta group may have missed several recoveries. */
+/**
+ * The maximum number of a group's recoveries that the meta group may have missed. Each recovery makes the group's
+ * version and replica ids jump (recoveries.ts).
+ */
 const RECOVERIES_MISSED_MAX = 100;
 
 /** Why a report with a higher version is impossible, or null if it is possible. */

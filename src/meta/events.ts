@@ -192,7 +192,10 @@ export function eventText(text: string): string {
   return short.replace(/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '?');
 }
 
-/** Defined in settings/cluster-values.ts. Its value may end with a writer's token, which is meaningless to people. */
+/**
+ * The name of a setting (settings/cluster-values.ts). Its value may end with the token of the one client that may still
+ * write. Events omit that token, because it is meaningless to people.
+ */
 const READ_ONLY = 'readOnly';
 /**
  * The entries in which backups and restores keep their state. They may contain locations and prefixes, so events never
@@ -268,7 +271,8 @@ function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): v
   };
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
-    // The process that follows another cluster constantly stores its progress in a setting.
+    // Entries named `readOnly.*` produce no events, because a process that follows another cluster constantly stores
+    // its progress there.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE || name === REPLACED_NODES_ENTRY) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup finished');
@@ -280,7 +284,7 @@ function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): v
   }
 }
 
-/** Intermediate steps produce no events. */
+/** Adds an event when a restore starts or ends. Its intermediate steps produce no events. */
 function addRestoreEvents(was: string, is: string, add: AddEvent): void {
   const isRunning = (value: string): boolean => value !== NOT_SET && !value.startsWith('{"endedBy"');
   if (isRunning(was) !== isRunning(is))

@@ -62,7 +62,7 @@ export interface NewHandOver extends Partial<WantedHandOver> {
   readonly kind: HandOverKind;
   /** A human-readable reason for the plan. */
   readonly note: string;
-  /** With `placements`: the routing version of the state that they were derived from. */
+  /** Used only with `placements`. The routing version of the state that the placements were derived from. */
   readonly routingVersion?: MapVersion;
 }
 
@@ -83,7 +83,7 @@ function wantedOf(request: Partial<WantedHandOver>): WantedHandOver {
   return { source, target, slots, nodes, placements, isForced, isAutomatic };
 }
 
-/** Check `handOverProblem` first, because slots that don't exist can't be encoded. */
+/** Call `handOverProblem` first, because slots that don't exist can't be encoded. */
 export function encodeBeginHandOver(request: NewHandOver): Uint8Array {
   const w = new ByteWriter(256);
   w.u8(CommandKind.beginHandOver);
@@ -154,7 +154,7 @@ function placeProblem({ source, target, slots, nodes, placements }: WantedHandOv
     : "a placement change can't specify shards or slots";
 }
 
-/** No shard would own keys that are placed in a nonexistent slot. */
+/** Rejects placements in a slot that doesn't exist, because no shard would own their keys. */
 function placedSlotProblem({ list }: KeyPlacements): string | null {
   const lost = list.find(({ slot }) => slot >= SLOT_COUNT);
   return lost === undefined ? null : `there is no slot ${lost.slot}`;
@@ -367,8 +367,8 @@ function withNewRouting(state: MetaState): MetaState {
 }
 
 /**
- * Aborts a hand-over that hasn't committed. The new epoch unseals the shards. A new shard has never had a client, so it
- * is retired immediately.
+ * Aborts a hand-over that hasn't committed. The new epoch unseals the shards, so that they serve the moving keys again.
+ * A split's new shard has never had a client, so it is retired immediately.
  */
 export function abortHandOver(state: MetaState, plan: HandOverPlan, note: string, nowMs: WallMs): MetaState {
   const { handOver } = plan;
@@ -405,7 +405,7 @@ export function applyRetire(state: MetaState, r: ByteReader, nowMs: WallMs): Met
   return { state: { ...withoutShard(state, id, nowMs), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
 }
 
-/** Also aborts the shard's unfinished moves, because all of its replicas are deleted. */
+/** Removes a shard from the state. Its unfinished moves are aborted, because all of its replicas will be deleted. */
 export function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
   const withoutMoves = (plan: Plan): Plan => {
     if (plan.moves.every((move) => move.group !== id || isMoveOver(move))) return plan;

@@ -5,8 +5,7 @@
  *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *
  * A hold is in effect for as long as its entry exists. Only the meta group's leader checks the time, in order to remove
- * the entry. A command that still finds its hold therefore knows that no hand-over has started since the hold was
- * taken.
+ * the entry. So if a restore still finds its hold, no hand-over has started since the hold was taken.
  */
 import type { WallMs } from '../base/index.js';
 import type { MemoryState } from './settings-and-shares.js';
@@ -14,8 +13,9 @@ import type { MemoryState } from './settings-and-shares.js';
 export const HOLD_PREFIX = 'hold:';
 
 /**
- * Set when the meta group is recovered, until the shards have confirmed that the map includes all their hand-overs. It
- * never expires. While it exists, only a commit may give a shard a new epoch (recoveries.ts).
+ * This hold is set when the meta group is recovered. It never expires, and is removed once the shards have confirmed
+ * that the map includes all their hand-overs. While it exists, only a hand-over's commit may give a shard a new epoch
+ * (recoveries.ts).
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';

@@ -144,7 +144,7 @@ export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): Meta
   return { state: withNodeState(after, id, 'up'), nodeId: id };
 }
 
-/** The argument describes the node's last boot, which is known to have exited. */
+/** The argument describes the node's last known boot. The command is rejected if the node has restarted since. */
 export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.forget);
@@ -158,7 +158,7 @@ export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Arr
 export function refusalToForget(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
-  // A removed node must be rejected forever, and a draining node has a plan.
+  // A removed node is remembered so that it is rejected if it returns. A draining node leaves through a plan instead.
   if (id === FIRST_NODE || node.state === 'removed' || node.state === 'draining')
     return `node ${id} must be remembered`;
   const group = groupOn(state, id);

@@ -66,7 +66,7 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   const machines = machinesOf(state, (other) => other.id !== id && other.state === 'up');
   const others = machines.size;
   const wanted = wantedReplicas(state);
-  // Another process on the same machine can take its place.
+  // The node may leave if another process on the same machine can take its place.
   const [own = id] = machinesOf(state, (other) => other.id === id);
   if (machines.has(own) || (others >= wanted && others > 0)) return null;
   return (
@@ -100,7 +100,7 @@ export function wantedReplicas(state: MetaState): number {
   return replicasIn(state.settings) || state.replicas;
 }
 
-/** 0 when it isn't set. */
+/** The value of the `replicas` setting, or 0 if it isn't set. */
 function replicasIn(settings: MetaState['settings']): number {
   const set = Number(settings.find(({ name }) => name === SETTING_REPLICAS)?.value ?? '');
   return Number.isInteger(set) && set > 0 ? set : 0;

@@ -53,7 +53,7 @@ export function takesPart({ source, target, placements }: HandOver, shard: MetaS
   return placements === null ? shard.id === source || shard.id === target : hasSlots(shard);
 }
 
-/** The ownership that the shard's log must have. */
+/** The ownership (epoch, slots and placements) that the shard must apply to match this state. */
 export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   const { epoch = 0, firstSlot, lastSlot } = shard;
   const handOver = openHandOver(state)?.handOver;
@@ -70,7 +70,7 @@ export function keysAfter(state: MetaState, handOver: HandOver, shard: MetaShard
   return { firstSlot, lastSlot, placements: placements ?? placementsOf(state) };
 }
 
-/** `part` must be at one end of `range`. */
+/** Returns `range` without `part`, which must be at one end of `range`. */
 function slotsWithout(range: SlotRange, part: SlotRange): SlotRange {
   if (containsSlots(part, range)) return NO_SLOTS;
   return part.firstSlot === range.firstSlot
@@ -78,7 +78,7 @@ function slotsWithout(range: SlotRange, part: SlotRange): SlotRange {
     : { firstSlot: range.firstSlot, lastSlot: part.firstSlot - 1 };
 }
 
-/** `part` must be adjacent to `range`, unless `range` is empty. */
+/** Returns `range` extended by `part`. The two must be adjacent, unless `range` is empty. */
 function slotsWith(range: SlotRange, part: SlotRange): SlotRange {
   if (!hasSlots(range)) return part;
   return {

@@ -58,9 +58,11 @@ export const MOVE_PHASES = [
 export type MovePhase = (typeof MOVE_PHASES)[number];
 
 /**
- * The phases that may follow each phase. `adding` may follow itself or a later phase if the replica ids were used for
- * something else in the meantime, or the new replica was lost. `switching` goes back only if the group hasn't changed,
- * and either a node was lost or the plan is being aborted.
+ * The phases that may follow each phase. A move returns to `adding` if its replica ids were used for something else in
+ * the meantime, or if the new replica was lost.
+ *
+ * A move in `switching` can return to `adding` or go to `aborting` only while the group's voters are unchanged. That
+ * happens when a node is lost or the plan is aborted.
  */
 const NEXT: Readonly<Record<MovePhase, readonly MovePhase[]>> = {
   planned: ['adding', 'switching', 'aborted'],
@@ -73,7 +75,7 @@ const NEXT: Readonly<Record<MovePhase, readonly MovePhase[]>> = {
   aborted: [],
 };
 
-/** A replica and its node. The id is 0 until the move reaches `adding`. */
+/** A replica and its node. The id of a replica to add is 0 until the move reaches `adding`. */
 export interface ReplicaPlacement {
   readonly node: NodeId;
   readonly replica: ReplicaId;
@@ -127,7 +129,7 @@ export interface WantedHandOver {
   readonly placements: KeyPlacements | null;
   /** The hand-over may separate keys that have been used together. */
   readonly isForced: boolean;
-  /** A split by the balancer, which may undo it later. */
+  /** True for a split that the balancer started. The balancer may merge the shards again later. */
   readonly isAutomatic?: boolean;
 }
 

@@ -1,14 +1,15 @@
 /**
  * The meta group's part in a recovery, in which a shard that has lost its majority continues from one replica
  * (docs/decisions/0018-lost-majority.md). The coordinator checks which nodes are alive. A recovery is a plan with one
- * move, which adds the successor and drops all current replicas.
+ * move, which drops all current replicas and adds the successor: the surviving replica under a new id.
  *
  *   - recovered: members | cluster state
- *     The meta group itself was recovered from one replica. These are its new members and the newest state known there.
+ *     The meta group itself was recovered from one replica. The operands are its new members and that node's
+ *     newest cluster state.
  *   - adoptShards: cluster state
  *     A map from before that recovery, with hand-overs that the recovered map is missing.
  *   - confirmOwnership: u64 highest epoch
- *     No shard with slots is ahead of the map that had this highest epoch.
+ *     Confirms that no shard with slots is ahead of the map. The highest shard epoch identifies that map.
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
  * of the meta group's configuration version. If two nodes were recovered independently, the higher number wins
@@ -38,7 +39,10 @@ import {
   type MetaState,
 } from './state.js';
 
-/** Gaps that skip ids and versions that the lost replicas may have used without this node knowing. */
+/**
+ * A recovery adds these gaps to the replica id and the configuration version. That skips any values that the lost
+ * replicas may have used without this node knowing.
+ */
 export const REPLICA_ID_GAP = 1_000;
 export const VERSION_GAP = 2 ** 20;
 
@@ -70,8 +74,8 @@ export function encodeMetaRecovered(known: MetaState, members: GroupMembers): Ui
 }
 
 /**
- * A map is sent only to nodes that have an older one, so the recovered state needs a higher version than any previous
- * state.
+ * Applies the meta group's own recovery. A map is sent only to nodes that have an older one, so the recovered state
+ * needs a higher map version than any previous state.
  */
 export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   const members = decodeMembers(r);
@@ -93,15 +97,15 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
 
 // ---- hand-overs missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
 
-/** The recovery hold replaces all other holds, whose restores then fail. */
+/** Adds the recovery hold and removes all other holds. The restores that took those holds then fail. */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
   return [...others, { name: RECOVERY_HOLD, value: 'on' }].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /**
- * This never decreases within one history, because a shard is retired only after another shard has reached its epoch or
- * a higher one.
+ * The highest epoch of any shard. It never decreases within one history, because a shard is retired only after another
+ * shard has reached the same epoch or a higher one.
  */
 function highestEpochOf({ shards }: MetaState): MapVersion {
   return shards.reduce((highest, { epoch = 0 }) => Math.max(highest, epoch), 0);
@@ -121,7 +125,8 @@ export function encodeAdoptShards(older: MetaState): Uint8Array {
 }
 
 /**
- * Takes everything that hand-overs change from the older map. Each shard keeps the newer membership from the two maps.
+ * Takes everything that hand-overs change from the older map. For each shard's members, it uses whichever map has the
+ * higher configuration version.
  */
 export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const older = decodeMetaState(r.bytes(r.remaining));
@@ -163,8 +168,8 @@ export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
 }
 
 /**
- * Gives every shard an epoch in the new history. That cancels attempts that the map doesn't know about, and invalidates
- * older maps.
+ * Removes the recovery hold, and gives every shard an epoch in the new history. That cancels any hand-over attempts
+ * that the map doesn't include, and invalidates older maps.
  */
 export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutcome {
   if (r.u64() !== highestEpochOf(state) || !isOwnershipUnconfirmed(state))
@@ -185,8 +190,8 @@ export function openRecovery(state: MetaState, group: GroupId): Plan | null {
 }
 
 /**
- * The running or finished recovery from this replica, as long as its plan is kept. A repeated request returns this
- * plan.
+ * The plan that is recovering or has recovered the shard from this replica, or null if the state has no such plan. A
+ * repeated request returns this plan.
  */
 export function recoveryFrom(state: MetaState, group: GroupId, replica: ReplicaId): Plan | null {
   const isFrom = ({ group: other, add, drop }: Move): boolean =>
@@ -198,8 +203,8 @@ export function recoveryFrom(state: MetaState, group: GroupId, replica: ReplicaI
 }
 
 /**
- * Returns either the state in which the recovery can start along with its move, or the outcome to return instead. The
- * shard's other moves are aborted, because there is no leader to continue them.
+ * Prepares a shard's recovery. If it can start, returns its move and the state to start from. Otherwise, returns the
+ * command's outcome. The shard's other moves are aborted, because there is no leader to continue them.
  */
 export function prepareRecovery(
   state: MetaState,
@@ -237,8 +242,9 @@ export function prepareRecovery(
 }
 
 /**
- * Records the successor's id. From now on, reports from old replicas are ignored, and a later recovery gets a higher
- * version. The members stay unchanged until the successor reports itself. Versions from an earlier history are lower.
+ * Records the successor's id, and raises the shard's configuration version above any version from an earlier history.
+ * From now on, reports from the old replicas are ignored, and a later recovery gets an even higher version. The list of
+ * members stays unchanged until the successor reports its configuration.
  */
 export function recordSuccessor(state: MetaState, group: GroupId, replica: ReplicaId): MetaState {
   const shards = state.shards.map((shard) => {

@@ -12,7 +12,7 @@ import type { MetaNode, MetaState } from './state.js';
 
 export const REPLACED_NODES_ENTRY = 'nodes:replaced';
 
-/** This many ids fit in a setting's value. A node that isn't marked is repaired like any other failed node. */
+/** This many ids fit in a setting's value. A replaced node that doesn't fit is repaired like any other failed node. */
 const REPLACED_MAX = 64;
 
 /** The members that have taken this node's place. Empty unless the node was replaced. */
@@ -21,8 +21,9 @@ export function replacementsOf(state: MetaState, id: NodeId): MetaNode[] {
 }
 
 /**
- * Updates the entry after a node's start was registered. A replaced node that returns with its data replaces its own
- * replacement. An in-memory cluster needs no entry, because its nodes never return.
+ * Updates the entry after a node's start was registered. If a replaced node returns with its data, the roles are
+ * reversed: the node that had taken its address now counts as replaced. An in-memory cluster needs no entry, because
+ * its nodes never return.
  */
 export function withReplacements(state: MetaState, started: NodeId, isNew: boolean): MetaState {
   const before = replacedIds(state);

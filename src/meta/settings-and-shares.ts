@@ -58,7 +58,7 @@ export function encodeMemory(w: ByteWriter, { settings, shares }: MemoryState): 
 
 export function decodeMemory(r: ByteReader): MemoryState {
   const settings: ClusterSetting[] = [];
-  // A recovery adds its hold even if the list is full.
+  // Allow one extra setting, because a recovery adds its hold even if the list is full.
   for (let left = countOf(r, SETTINGS_MAX + 1); left > 0; left--) {
     settings.push({ name: r.string16(), value: r.string16() });
   }
@@ -71,7 +71,7 @@ export function decodeMemory(r: ByteReader): MemoryState {
 
 /**
  * The operands of `set`. An empty value restores the default. With `expected`, nothing changes unless the setting
- * currently has that value. A setting that was never set counts as `off`.
+ * currently has that value. In this comparison, a setting that isn't set has the value `off`.
  */
 export function encodeSettingOperands(w: ByteWriter, name: string, value: string, expected = ''): void {
   w.string16(name);

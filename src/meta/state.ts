@@ -74,7 +74,7 @@ export interface MetaShard extends GroupMembers, SlotRange {
   readonly id: GroupId;
   /** The cluster version at which the shard's log started. Never changes. */
   readonly initialClusterVersion: number;
-  /** See `Ownership.epoch`. Absent until that first changes. */
+  /** See `Ownership.epoch`. Absent until the epoch first changes. */
   readonly epoch?: MapVersion;
   /**
    * The slots that the shard's log started with. Absent if the shard was created with the cluster and its slots never
@@ -264,7 +264,7 @@ export function readMetaState(bytes: Uint8Array): MetaState | null {
   }
 }
 
-/** Null for a group that doesn't exist. */
+/** The group's members, or null if the group doesn't exist. */
 export function membersOf(state: MetaState, group: GroupId): GroupMembers | null {
   if (group === META_GROUP) return state.metaGroup;
   return state.shards.find((shard) => shard.id === group) ?? null;

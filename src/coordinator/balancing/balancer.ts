@@ -35,7 +35,7 @@ export class Balancer {
   /** Null while this node isn't balancing. */
   private policy: BalancePolicy | null = null;
   private askedAtMs: MonoMs = 0;
-  /** The current round's responses. Null between rounds. */
+  /** The responses so far in the current round of usage queries. Null between rounds. */
   private round: { readonly reports: LeaderReport[]; left: number } | null = null;
   private isProposing = false;
   private readonly decisions;
@@ -111,7 +111,8 @@ export class Balancer {
 
 /** The meta group commands for a decision, in order. */
 function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
-  // This must come first, or the count-based planner would undo the change.
+  // First record that leaders are chosen by load. Otherwise, the planner would spread them by count again and undo the
+  // change.
   const claim = areLeadersByLoad(state) ? [] : [encodeSetting(LEADERS_BY_LOAD_ENTRY, 'on')];
   switch (decision.kind) {
     case 'leaders':

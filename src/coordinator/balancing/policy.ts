@@ -61,7 +61,10 @@ const SPLIT_WINDOWS = 5;
  * spread by count again.
  */
 const QUIET_WINDOWS = 60;
-/** A shard's cooldown after its leader moved, after a plan moved it, and after an operator moved it. */
+/**
+ * How long a shard is left alone after the balancer moved its leader, after a plan moved a replica, and after an
+ * operator moved a replica.
+ */
 const LEADER_REST_WINDOWS = 3;
 const PLAN_REST_WINDOWS = 10;
 const OPERATOR_REST_WINDOWS = 60;
@@ -76,14 +79,14 @@ export const SMALLER_PERCENT_MIN = 10;
  */
 const SPLIT_LEVEL_MIN = 1 / 4;
 /**
- * Once balancing has started, splits continue down to this level, so that no node is left just below the level that
- * triggers them.
+ * Once balancing has started, a node counts as overloaded while its load exceeds its fair share by this fraction. That
+ * is below `UNEVEN_RATIO`, so that splits don't leave a node just under the threshold that triggers them.
  */
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
 /**
- * A full cache would have to evict a third of its keys to split its only shard. An automatic split may evict at most
- * this fraction of a node's memory.
+ * An automatic split may evict at most this fraction of a node's memory to make space for the copy. Without a limit, a
+ * full cache would evict a third of its keys to split its only shard.
  */
 const EVICTED_RATIO_MAX = 1 / 10;
 
@@ -124,8 +127,9 @@ interface Round {
 export class BalancePolicy {
   private readonly histories = new LoadHistories();
   /**
-   * Starts when a node leaves the outer band. Ends when all nodes are back in the inner band, or in the outer band if
-   * no change helps.
+   * How long the load has been uneven. The streak starts when a node's load differs from its fair share by more than
+   * `UNEVEN_RATIO`, and ends when all nodes are within `EVEN_RATIO`. If no change has been made for a while, being
+   * within `UNEVEN_RATIO` is enough to end it.
    */
   private readonly uneven = new Streak();
   private readonly light = new Streak();
@@ -145,7 +149,8 @@ export class BalancePolicy {
     if (shards === null) return null;
     const settings = clusterSettingsOf(state);
     const { loadMin, loadWindowMs } = settings;
-    // If a preferred leader isn't leading, it has a problem, such as a full disk.
+    // Avoid flapping nodes, and any node that is a shard's preferred leader but isn't leading it. Such a node has a
+    // problem, such as a full disk.
     const avoided = new Set([
       ...flappingNodes(state.plans, given.nowMs),
       ...shards.flatMap(({ shard, displaced }) => (displaced.lengthMs < 0 ? [] : shard.replicas[0]?.node)),
@@ -186,13 +191,16 @@ export class BalancePolicy {
       merge(round) ??
       this.release(round);
     if (decision === 'wait' || decision === null) return null;
-    // The count-based planner takes priority, but it is expensive, so it is checked last.
+    // Plans from the count-based planner take priority over this decision. That planner is expensive, so it runs last.
     if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
     this.changedAtMs = nowMs;
     return decision;
   }
 
-  /** Returns 'wait' if a move will help once it is allowed, so that nothing more expensive is done in the meantime. */
+  /**
+   * Decides whether to move a leader or a replica. Returns 'wait' if a move would help but isn't allowed yet, so that
+   * nothing more expensive is done in the meantime.
+   */
   private move(round: Round): BalanceDecision | 'wait' | null {
     const { settings, shards, spread, state, facts, nowMs } = round;
     const { balancesLoad, loadWindowMs } = settings;
@@ -261,8 +269,8 @@ export class BalancePolicy {
 }
 
 /**
- * Allows only one change at a time, and none while nodes are joining or leaving or leadership is moving back to its
- * preferred node.
+ * Whether the balancer may make a change. It must wait while a plan is running, while nodes are joining, leaving or not
+ * responding, and while leadership is moving back to a preferred node.
  */
 function isSettled({ state, settings, facts, shards }: Round, reports: readonly LeaderReport[]): boolean {
   const answered = new Set(reports.map(({ node }) => node));
@@ -297,7 +305,7 @@ function mayHandOver({ state, settings, facts }: Round): boolean {
   const wasAborted = state.plans.some(
     (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // An expired hold is removed only once a hand-over is waiting for it.
+  // Ignore expired holds. They aren't removed until a hand-over is waiting for them.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
@@ -390,8 +398,9 @@ function obstacleOf(
 }
 
 /**
- * Merges the smallest pair of quiet neighbors that the balancer itself split. Shards that an operator created are kept,
- * along with their first slot. Otherwise, the smaller shard's keys move.
+ * Merges the smallest pair of quiet neighbors in which the balancer created the shard with the higher slots. A shard
+ * that an operator created therefore keeps its first slot, and is never merged away. If the balancer created both
+ * shards, the smaller one is merged into the larger one.
  */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;

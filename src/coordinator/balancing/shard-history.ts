@@ -27,7 +27,7 @@ const MERGE_RATIO = 1 / 4;
 export const SPREAD_BYTES_RATIO = 1 / 16;
 export const SPREAD_LOAD_RATIO = 1 / 4;
 
-/** 1 GiB below the maximum shard size. */
+/** The highest value that `tooLargeBytes` returns. It is 1 GiB below the maximum shard size. */
 const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
 
 /** A shard of this size should have been split long ago. */
@@ -41,8 +41,8 @@ export interface LeaderReport {
 }
 
 /**
- * For a leader's report: the split point that comes closest to halving the weight. A slot that has most of the weight
- * ends up at one end of a shard, and in its own shard after a second split.
+ * Returns the split point that comes closest to halving the slots' total weight, for a leader's report. If one slot has
+ * most of the weight, the first split leaves it at one end of a shard, and a second split gives it its own shard.
  */
 export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number>): SplitPoint {
   if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0 };
@@ -69,8 +69,8 @@ export class Streak {
 }
 
 /**
- * Each node's recent load levels. A single measurement is off by a few percent, so among many nodes, some always look
- * higher than they are.
+ * Each node's recent load levels. A level is the node's load divided by its fair share. A single measurement is off by
+ * a few percent, so among many nodes, some always look busier than they are.
  */
 export class LevelHistories {
   private levels = new Map<NodeId, number[]>();
@@ -102,12 +102,12 @@ export class ShardHistory {
   readonly hot = new Streak();
   readonly busy = new Streak();
   /**
-   * If merged with the next shard, this shard would be far below the split thresholds (`small`), or far below those for
-   * filling empty nodes (`tiny`).
+   * How long this shard and the next one together have been far below the split thresholds (`small`), and far below the
+   * lower thresholds for filling empty nodes (`tiny`).
    */
   readonly smallWithNext = new Streak();
   readonly tinyWithNext = new Streak();
-  /** The leader isn't on the preferred node. */
+  /** How long the shard's leader has been on a node other than the preferred one. */
   readonly displaced = new Streak();
   leaderMovedAtMs: MonoMs = -Infinity;
   blockReportedAtMs: MonoMs = -Infinity;

@@ -4,8 +4,8 @@
  *
  *   1. Send the shards their ownership, and the targets their settings.
  *   2. Copy in rounds, as far as the targets' memory allows.
- *   3. Seal the sources, and copy the last changes.
- *   4. Prepare all shards, and compare their tallies.
+ *   3. Seal the sources, which stops commands on the moving keys, and copy the last changes.
+ *   4. Prepare all shards, and check that the counts of keys sent and received (the tallies) match.
  *
  * A round reads a batch from some of the sources, and writes its records to their targets. Each shard has one command
  * in flight, which is retried until it has a result. An attempt is never resumed: after any failure, the next attempt
@@ -51,8 +51,9 @@ import {
 import type { CoordinatorPorts, ShardSettings } from '../ports.js';
 
 /**
- * `copyBytes` is the size of the new keys in one batch. Small entries keep the target's clients from waiting behind
- * them. Each round is followed by a pause of `restRatio` times its duration, so a loaded cluster copies more slowly.
+ * The copy's pace while clients are changing the copied keys (busy), and while they aren't (idle). `copyBytes` is the
+ * size of the newly copied keys in one batch. It is small so that the target's clients don't wait behind large log
+ * entries. Each round is followed by a pause of `restRatio` times its duration, so a loaded cluster copies more slowly.
  */
 const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
 const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
@@ -89,7 +90,7 @@ const RECEIVE_BYTES = 2 * 1024 * 1024;
 
 export interface HandOverProgress {
   readonly plan: number;
-  /** The keys copied in this attempt, and their bytes including later changes. */
+  /** The number of keys copied in this attempt, and the bytes copied, which include later changes to those keys. */
   keys: number;
   bytes: number;
   /** The fraction of the sources that has been scanned, from 0 to 1. */
@@ -130,8 +131,8 @@ export class Attempt {
   readonly targets: readonly Participant[];
   private readonly placements: KeyPlacements;
   /**
-   * Whether linked keys may be separated. This includes placements, because they are the operator's statement of which
-   * keys belong together.
+   * Whether linked keys, which transactions or scripts have used together, may end up in different shards. A placement
+   * change may always separate them, because the operator's placements define which keys belong together.
    */
   private readonly maySeparate: boolean;
   private nextSource = 0;
@@ -205,7 +206,7 @@ export class Attempt {
     });
   }
 
-  /** The targets that don't have all of the cluster's current settings. */
+  /** The targets that don't have all of the cluster's current settings, each with the settings to send. */
   private missingSettings(): { readonly target: Participant; readonly settings: ShardSettings }[] {
     const state = this.ports.state();
     return this.targets.flatMap((target) => {
@@ -241,7 +242,8 @@ export class Attempt {
     const beganAtMs = ports.monoMs();
     const state = ports.state();
     const isRunning = state !== null && openHandOver(state)?.state === 'running';
-    // Changes to keys that were already copied are never held back.
+    // A lack of memory pauses only the copying of new keys. Changes to keys that were already copied are never held
+    // back.
     const lacksMemory =
       this.copiedAtMs === null && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
     if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
@@ -284,7 +286,7 @@ export class Attempt {
           : isBehind
             ? 0
             : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
-        // A source abandons the copy if it isn't read regularly.
+        // Keep reading changes during a long throttle, because a source abandons the copy if it isn't read regularly.
         if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
         else this.after(Math.max(restMs, throttledMs), () => this.copyRound());
       }),

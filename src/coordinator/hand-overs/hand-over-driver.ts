@@ -33,8 +33,8 @@ const SEALED_MS = 2000;
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 5000;
 /**
- * Commands that were blocked by a failed attempt get this long to run before the next seal. Finishing a SWAPDB depends
- * on this (decision 0111).
+ * After a failed attempt, the shards stay unsealed for at least this long, so that the commands that the attempt
+ * blocked can run. A SWAPDB needs this time to finish on all shards (docs/decisions/0111-rerouting.md).
  */
 const UNSEALED_MS_MIN = 500;
 /** How often to check whether a shard has a leader yet, or has finished cleaning up. */
@@ -141,7 +141,8 @@ export class HandOverDriver {
   }
 
   /**
-   * Calls `then` if every shard has applied its ownership and has no stray keys. Otherwise, a later poll checks again.
+   * Calls `then` if every shard has applied its ownership and has deleted the keys that it doesn't own. Otherwise, a
+   * later poll checks again.
    */
   private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
     let isSettled = true;
@@ -161,8 +162,9 @@ export class HandOverDriver {
   }
 
   /**
-   * After the meta group is recovered, a shard may have applied a commit that the map doesn't have. If it is the active
-   * plan's commit, it is repeated. For any other commit, this waits until a node sends its older map
+   * Compares the shards with the map after the meta group was recovered, because a shard may have applied a hand-over's
+   * commit that the map doesn't have. If that commit belongs to the active plan, it is repeated in the meta group. For
+   * any other commit, the coordinator waits until some node sends a map from before the recovery
    * (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
@@ -199,8 +201,8 @@ export class HandOverDriver {
   }
 
   /**
-   * A merged shard is still needed while a write with an unknown outcome may be looked up there, or a pop may be
-   * redelivered.
+   * Retires merged shards once they are no longer needed. A merged shard is needed while a node may still look up a
+   * write's outcome there, or while one of its pops may be redelivered.
    */
   private retireMergedShards(state: MetaState, open: HandOverPlan | undefined, nowMs: MonoMs): void {
     const { ports, retireAtMs } = this;
@@ -242,7 +244,10 @@ export class HandOverDriver {
   }
 }
 
-/** Retiring the shard now would abort the plan, and `quorate shard recover` would report a failure. */
+/**
+ * Whether the shard is being recovered. Retiring it then would abort the recovery, and `quorate shard recover` would
+ * report a failure.
+ */
 function isRecovering({ plans }: MetaState, id: GroupId): boolean {
   return plans.some(
     (plan) => plan.kind === 'recover' && !isPlanOver(plan) && plan.moves.some(({ group }) => group === id),

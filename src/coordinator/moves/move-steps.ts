@@ -134,8 +134,8 @@ function catchUp(move: Move, seen: OrderResponse, facts: MoveFacts): Step {
 }
 
 /**
- * If the leader is one of the replicas to remove, leadership is transferred first. A single membership change then
- * swaps all the replicas.
+ * The next step in the `switching` phase. If the leader is one of the replicas to remove, leadership is transferred
+ * first. A single membership change then swaps all the replicas.
  */
 function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: MoveFacts): Step | null {
   const leaving = move.drop.filter((placement) => isMember(members, placement));
@@ -145,8 +145,8 @@ function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: 
   // If the replicas to remove are gone, the change was made, regardless of what has happened to the new replicas since.
   const isUnchanged = leaving.length > 0 || move.drop.length === 0;
   if (isLost && isUnchanged) return facts.isAborting ? advance('aborting') : withFreshIds(move, members);
-  // The meta group must learn of the change first. Otherwise, the planner would see the old members without a move, and
-  // plan the same move again.
+  // The meta group must learn of the change before the move advances. Otherwise, the planner would see the old members
+  // and no open move, and would plan the same move again.
   if (leaving.length === 0 && waiting.length === 0)
     return facts.reportedVersion < members.configurationVersion ? null : advance('cleaning');
   // Nothing has changed yet, so the move can be aborted if a target is down.
@@ -193,9 +193,9 @@ export function cleanUp(move: Move, { gone, isAlive, isOverdue }: MoveFacts): St
 }
 
 /**
- * Assigns new ids to replicas that aren't members, because their ids were used for something else or the replicas were
- * replaced. If a suspect learner has a successor on its node, the successor is used, because a node can have only one
- * replica per group.
+ * Assigns new ids to the move's new replicas that aren't in the group. That happens if their ids were used for
+ * something else, or if they became suspect and were replaced. If the target node already has a learner, such as a
+ * suspect learner's successor, the move uses that learner, because a node can have only one replica per group.
  */
 function withFreshIds(move: Move, members: GroupMembers): Step {
   let next = members.highestId;
@@ -227,7 +227,7 @@ function takenTarget(missing: readonly ReplicaPlacement[], { replicas }: GroupMe
     : advance('aborting', [], `node ${taken.node} now has a replica of the group`);
 }
 
-/** A live node may reject the data, usually because it is low on disk space. Its message becomes the reason. */
+/** Why a target rejected the group's data, or null if none did. The usual cause is low disk space. */
 function refusedBy({ add }: Move, learners: readonly CatchUp[]): string | null {
   for (const { node, replica } of add) {
     const refusal = learners.find((learner) => learner.replica === replica)?.refusal ?? '';

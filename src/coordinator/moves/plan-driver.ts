@@ -62,7 +62,7 @@ interface MoveTrack {
 }
 
 export class PlanDriver {
-  /** Outlives individual plans. */
+  /** The nodes that recently rejected a snapshot. They are remembered across plans. */
   readonly snapshotRefusals = new SnapshotRefusals();
   private readonly tracks = new Map<string, MoveTrack>();
   private readonly ending = new Set<number>();
@@ -151,7 +151,7 @@ export class PlanDriver {
     track.downSinceMs = obstacle === null ? null : (track.downSinceMs ?? nowMs);
     if (plan.state !== 'running' || track.isBusy || nowMs < track.notBeforeMs) return;
     if (obstacle !== null) {
-      // While the move waits, nothing else is planned for its shard, so give up eventually. A recovery can't use
+      // While the move waits, nothing else can be planned for its shard, so abort it eventually. A recovery can't use
       // another node, so it keeps waiting.
       const isGivenUp = !isRecovery && nowMs - (track.downSinceMs ?? nowMs) >= PATIENCE_MS;
       if (isGivenUp) this.perform(plan, index, move, track, advance('aborted', [], obstacle), nowMs);
@@ -314,7 +314,10 @@ export class PlanDriver {
 
   // ---- per-move state --------------------------------------------------------------------------------------------
 
-  /** Discards responses from an earlier phase, so that the group is queried again. */
+  /**
+   * Returns the move's state. When the phase changes, earlier responses are discarded, so that the group is queried
+   * again.
+   */
   private trackOf(plan: number, index: number, { phase }: Move, nowMs: MonoMs): MoveTrack {
     const key = keyOf(plan, index);
     const known = this.tracks.get(key);
@@ -357,7 +360,10 @@ export class PlanDriver {
 
   // ---- finishing a plan ------------------------------------------------------------------------------------------
 
-  /** A plan can't finish while a leaving node still has replicas. In that case, the planner adds the missing moves. */
+  /**
+   * Finishes a plan whose moves are all over. A drain or removal can't finish while its node still has replicas. In
+   * that case, the planner adds the missing moves.
+   */
   private end(state: MetaState, plan: Plan): void {
     if (this.ending.has(plan.id) || isStillNeeded(state, plan)) return;
     this.ending.add(plan.id);
@@ -387,10 +393,10 @@ function keyOf(plan: number, move: number): string {
 }
 
 /**
- * A draining node's moves wait for it to give up its leaderships, but start anyway if it has given up none
- * for this long. Other nodes may be unable to lead for a long time because of a wrong clock or a slow disk,
- * and the draining node may need to leave because of its own disk. A transfer normally starts within half a
- * second and takes milliseconds.
+ * A draining node's moves wait for it to give up its leaderships, but start anyway if it has given up none for this
+ * long. A transfer normally starts within half a second and takes milliseconds. However, a wrong clock or a slow disk
+ * can keep other nodes from leading for a long time. The drain can't wait that long, because the draining node's own
+ * disk may be failing.
  */
 const STUCK_MS = 5_000;
 
@@ -504,7 +510,7 @@ function nodesOf({ add, drop }: Move): NodeId[] {
   return [...new Set([...add, ...drop].map(({ node }) => node))];
 }
 
-/** After this time the node is tried again, because it may have more disk space by then. */
+/** How long a node gets no replicas after it rejects a snapshot. It may have more disk space by then. */
 const AVOIDED_MS = 600_000;
 
 class SnapshotRefusals {
@@ -524,7 +530,7 @@ class SnapshotRefusals {
   }
 }
 
-/** The weight of the newest rate, so that the average covers roughly the last few seconds. */
+/** The weight of the newest measurement in the average rates, so that they cover roughly the last few seconds. */
 const SMOOTHING = 0.3;
 
 /** A move's progress for display: bytes, lag in entries, rate and remaining time. */

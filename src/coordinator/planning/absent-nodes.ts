@@ -74,14 +74,17 @@ export class DeadNodes {
 
 // ---- flapping nodes ---------------------------------------------------------------------------------------------
 //
-// Finds nodes that repeatedly fail and come back. Each time, their replicas are rebuilt elsewhere, and then a rebalance
-// gives them new ones. To prevent that, rebalances give a flapping node no replicas, which limits its cost to two
-// repairs and two rebalances per hour. Pure.
+// Finds nodes that repeatedly fail and come back. Each failure has their replicas rebuilt elsewhere, and after each
+// return a rebalance gives them new ones. To break that cycle, rebalances give a flapping node no replicas, which
+// limits its cost to two repairs and two rebalances per hour. Pure.
 
 const REPAIRS_MAX = 2;
 const WITHIN_MS = 3_600_000;
 
-/** Based on the plans that the meta group remembers. `endedMs` is 0 for unfinished plans. */
+/**
+ * Returns the flapping nodes, based on the repair plans that the meta group still has. `endedMs` is 0 for unfinished
+ * plans.
+ */
 export function flappingNodes(
   plans: readonly Pick<Plan, 'kind' | 'node' | 'endedMs'>[],
   nowMs: WallMs,

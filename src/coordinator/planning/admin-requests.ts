@@ -65,7 +65,9 @@ function lostMergedShards({ shards }: MetaState, { isAlive }: NodeFacts, leaving
   });
 }
 
-/** A node can have only one drain or removal plan. Returns the reason this one can't start, or null. */
+/**
+ * A node can have only one drain or removal plan. Returns the reason why a new plan of this kind can't start, or null.
+ */
 function conflictWith(state: MetaState, node: NodeId, kind: PlanKind): string | null {
   const running = leavingPlan(state, node);
   if (kind === 'drain' && running?.kind === 'remove' && running.state !== 'aborting')
@@ -79,15 +81,16 @@ function conflictWith(state: MetaState, node: NodeId, kind: PlanKind): string | 
   return `plan ${aborting.id} (${kind} node ${node}) is still being aborted; try again when it has finished`;
 }
 
-/** A removal replaces a running drain, which is aborted first. */
+/** Whether the node is being drained. A removal replaces a running drain, so the drain must be aborted first. */
 export function hasRunningDrain(state: MetaState, node: NodeId): boolean {
   const running = leavingPlan(state, node);
   return running?.kind === 'drain' && running.state !== 'aborting';
 }
 
 /**
- * The command that aborts a plan, or null if the plan is already being aborted. A leaving node is readmitted, which
- * aborts all plans that would empty it. Otherwise, one of those plans could remove the node at its next drain.
+ * The command that aborts a plan, or null if the plan is already being aborted. For a drain or removal, the command
+ * readmits the node, which aborts all plans that would empty it. If a removal plan were left open, it could remove the
+ * node the next time that the node is drained.
  */
 export function commandToAbort(state: MetaState, id: number): Uint8Array | null {
   const plan = state.plans.find((known) => known.id === id);

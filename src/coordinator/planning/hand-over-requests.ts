@@ -111,7 +111,9 @@ function planSplit(
   return { refusal: { code: 'REFUSED', message } };
 }
 
-/** A cluster with fewer machines than replicas has one replica on each machine. */
+/**
+ * The number of replicas that a new shard gets. A cluster with fewer machines than replicas has one on each machine.
+ */
 function replicasOfNewShard(state: MetaState): number {
   const machines = state.nodes
     .filter((node) => node.state === 'up')
@@ -141,7 +143,8 @@ function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly Node
         message: `nodes ${first} and ${id} are on the same machine, so they could fail together`,
       };
   }
-  // The coordinator would otherwise move a replica as soon as the shard exists.
+  // Reject nodes that share a failure domain if there is a better choice. The coordinator would otherwise move a
+  // replica as soon as the shard exists.
   const shard = { id: nextShardIdOf(state), nodes };
   const [move] = planRelocations(placementNodes(state, facts), [shard], wanted, 'needed').relocations;
   if (move?.reason !== 'two replicas in one failure domain') return null;
@@ -151,8 +154,8 @@ function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly Node
 
 /**
  * Picks the nodes for a new shard, with the preferred leader first. They are in different failure domains, and have the
- * fewest replicas relative to their weights. The result is too short if nodes are down. `planned` lists other new
- * shards that will exist by then.
+ * fewest replicas relative to their weights. If nodes are down, the result may have too few nodes. `planned` lists
+ * other new shards that will exist by the time this one is created.
  */
 export function nodesForNewShard(
   state: MetaState,

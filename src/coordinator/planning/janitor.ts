@@ -10,7 +10,7 @@ import type { MigrationMetrics } from '../moves/migration-metrics.js';
 import { openMoves } from './placement-view.js';
 import type { CoordinatorPorts } from '../ports.js';
 
-/** An orphaned learner is removed after this time. Until then, no voter can be placed on its node. */
+/** An orphaned learner is removed after this time. Until then, its group can't get a voter on that node. */
 const ORPHAN_MS = 5_000;
 const RETRY_MS = 5_000;
 

@@ -53,7 +53,8 @@ function roleOf(
 
 /**
  * The distinct nodes that have a voter. While a suspect replica is being replaced, both it and its successor are voters
- * on the same node. If they counted as two, the shard would lose a healthy replica elsewhere.
+ * on the same node. If they counted as two, the shard would seem to have one replica too many, and a healthy replica on
+ * another node would be removed.
  */
 export function votersOf(replicas: GroupMembers['replicas']): NodeId[] {
   return [...new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node))];
@@ -94,8 +95,8 @@ export function openMoves(state: MetaState): Map<GroupId, Move> {
 }
 
 /**
- * Returns null if the move isn't possible now, because the group has an open move or a target node has one of its
- * learners.
+ * Turns a relocation into a move. Returns null if the move isn't possible now, because the group has an open move or
+ * already has a learner on a target node.
  */
 export function moveOf(
   state: MetaState,

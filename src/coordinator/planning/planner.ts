@@ -69,9 +69,9 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
 }
 
 /**
- * The preferred leaders that should change, to move them off leaving nodes and to make all nodes lead the same number
- * of shards. Evening out is skipped while the balancer chooses leaders by load, and during a hand-over, whose copy
- * would have to restart.
+ * The changes to the preferred leaders that move them off leaving nodes, and that make all nodes lead the same number
+ * of shards. The numbers aren't evened out while the balancer chooses leaders by load. They aren't evened out during a
+ * hand-over either, because a leader change restarts its copy.
  */
 export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
   const nodes = placementNodes(state, facts);
@@ -136,8 +136,8 @@ interface MetaChange {
 
 /**
  * The membership change that the meta group needs, or null. With two nodes, the second gets only a learner, because two
- * voters would lose their majority if either node failed. The same applies while a third node is waiting for admission,
- * or is down and has never been a voter. Processes on the same machine count as one node.
+ * voters would lose their majority if either node failed. A third node doesn't count while it is waiting for admission,
+ * or if it is down and has never been a voter. Processes on the same machine count as one node.
  */
 function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): MetaChange | null {
   if (openMoves(state).has(META_GROUP)) return null;
@@ -154,10 +154,10 @@ function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): Meta
   const votersMax = votersMaxOf(Math.min(machines, Math.max(able, voters.length)));
   const needsCopy = votersMax === 1 && machines > 1;
   const stale = copies.filter((id) => !needsCopy || !present.some((node) => node.id === id));
-  // Remove unneeded learners first, because a voter on the same node gets a new id.
+  // Remove unneeded learners first. They aren't promoted, because a new voter is always a new replica with a new id.
   if (stale.length > 0) return metaChange([], stale, false);
   const relocation = planMetaVoters(nodes, voters, votersMax);
-  // The same applies to a learner on a node that is about to get a voter.
+  // For the same reason, remove a learner from a node that is about to get a voter.
   const inTheWay = copies.filter((id) => relocation?.add.includes(id) === true);
   if (inTheWay.length > 0) return metaChange([], inTheWay, false);
   if (relocation !== null) return { relocation, staysLearner: false };
@@ -206,8 +206,8 @@ class Drafts {
       return this.draft('drain', leaving, `node ${leaving} is leaving`, running?.id ?? 0);
     if (lost !== undefined) return this.draft('repair', lost, `node ${lost} has been down for too long`);
     const isShared = reason === 'two replicas in one failure domain';
-    // This move is cheap, so it happens automatically. It waits until the nodes are stable, so that a flapping node
-    // doesn't keep moving voters.
+    // Moving a meta group voter is cheap, so it happens even if automatic rebalancing is off. It waits until the nodes
+    // are stable, so that a flapping node doesn't cause repeated moves.
     if (group === META_GROUP && isShared)
       return facts.areNodesStable
         ? this.draft('meta', 0, 'two meta group voters in one failure domain')

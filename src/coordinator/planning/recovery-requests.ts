@@ -18,7 +18,7 @@ export interface HaltReport extends Halt {
   /**
    * - `halted`: The replica still takes part in Raft.
    * - `retrying`: Its node restarted, and it is about to retry the entry.
-   * - `parked`: It has also left Raft, because the shard was fenced too often.
+   * - `parked`: It has left Raft, because the shard's replica on this node has already been rebuilt too often.
    */
   readonly state: 'halted' | 'retrying' | 'parked';
 }
@@ -109,8 +109,8 @@ export function lossesOf(group: string, members: readonly Member[], lastIndex: L
 }
 
 /**
- * The leader, or else the replicas that can elect one. Null if there is no quorum. Uses the newest configuration that
- * any replica has.
+ * Returns the leader if there is one, and otherwise the replicas that can elect a leader. Returns null if there is no
+ * quorum. Uses the newest configuration that any replica has.
  */
 export function quorumOf(members: readonly Member[]): readonly Member[] | null {
   const leading = members.filter(({ report }) => report?.isLeading === true);

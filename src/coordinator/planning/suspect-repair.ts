@@ -30,7 +30,7 @@ export class SuspectRepair {
     this.onConfiguration(replica);
   }
 
-  /** An earlier leader may have started a swap. */
+  /** Starts tracking the group if this node leads it and an earlier leader left a swap unfinished. */
   onConfiguration({ raft, group }: Replica): void {
     if (raft.role === 'leader' && supersededOf(raft.configuration) !== 0) this.groups.add(group);
   }
@@ -46,7 +46,8 @@ export class SuspectRepair {
   private repair(replica: Replica): boolean {
     if (replica.raft.role !== 'leader') return false;
     const { configuration } = replica;
-    // Handle the newest suspect replica first, because if it is itself a successor, it can't replace the older one.
+    // Handle the newest suspect replica first. It may be the successor of an older suspect replica, which it can't
+    // replace while it is suspect itself.
     const follower = replica.raft.status().followers.findLast(({ suspect }) => suspect);
     const suspect = follower?.id ?? supersededOf(configuration);
     if (suspect === 0) return false;
@@ -78,8 +79,8 @@ export function supersededOf({ homes, learners }: Configuration): ReplicaId {
 }
 
 /**
- * First adds a learner on the suspect replica's node, and then swaps the two. A suspect learner is replaced in the same
- * way.
+ * Returns the next membership change. The first adds a learner on the suspect replica's node, and the second swaps the
+ * two. If the suspect replica is itself a learner, a single change removes it and adds its successor.
  */
 export function nextStep(configuration: Configuration, suspect: ReplicaId): MembershipChange {
   const { version: expectedVersion, homes, learners, highestId } = configuration;

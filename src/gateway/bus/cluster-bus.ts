@@ -56,8 +56,8 @@ export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 /** A frame that reaches this size is sent without waiting for the end of the turn. */
 const FRAME_BYTES_ENOUGH = 64 * 1024;
 /**
- * Multiplied by the boot number, so that frame numbers are far apart after a restart. It is odd, so its multiples cover
- * the whole range.
+ * A node's first frame number is its boot number times this value, so that frame numbers are far apart after a restart.
+ * The value is odd, so its multiples cover the whole 32-bit range.
  */
 const NUMBERS_PER_START = 0x9e3779b1;
 

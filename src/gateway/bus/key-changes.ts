@@ -54,8 +54,8 @@ export interface KeyChangesDeps {
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
- * and any key may have changed. Only a hand-over event can make the version jump. Its key field holds its u64 version,
- * and listeners don't see it.
+ * and any key may have changed. Only a hand-over event can make the version jump. That event carries its u64 version in
+ * the key field, and isn't passed to listeners.
  */
 export class KeyChanges implements BusListener {
   private readonly listeners: KeyChangeListener[] = [];
@@ -75,7 +75,7 @@ export class KeyChanges implements BusListener {
     deps.bus.listen([BusTopic.keyChangesFrom, BusTopic.keyChanges], this);
   }
 
-  /** Registers a listener. It receives changes only while some user has called `want`. */
+  /** Registers a listener. It receives changes only while this node is interested in them (see `want`). */
   listen(listener: KeyChangeListener): void {
     this.listeners.push(listener);
   }
@@ -124,8 +124,9 @@ export class KeyChanges implements BusListener {
   private onStart(shard: GroupId, from: number, newest: number): void {
     const last = this.lastVersionOf(shard);
     if (last !== undefined && from <= last && last <= newest) return;
-    // If this node has just started listening, it doesn't need the changes before `newest`. If the shard has fewer
-    // changes than were already reported, it was recovered and lost its latest changes.
+    // The stream doesn't continue from the last reported change. If this node has just started listening, it skips the
+    // changes up to `newest`. If `newest` is below the last reported version, the shard was recovered and lost its
+    // latest changes.
     this.versions.set(shard, last === undefined ? newest : from);
     this.reportLoss();
   }
@@ -166,7 +167,8 @@ export class KeyChanges implements BusListener {
       this.versions.clear();
       return;
     }
-    // Unlike commands, changes aren't relayed around a broken link. Also, a stalled node keeps its links open.
+    // Changes can go missing without a gap being detected. Unlike commands, they aren't relayed around a broken link.
+    // Also, a stalled node sends nothing but keeps its links open.
     if (this.users.size > 0 && this.mayMissChanges) this.reportLoss();
     this.cancelCheck = timers.after(CHECK_MS, () => this.check());
   }
@@ -176,7 +178,8 @@ export class KeyChanges implements BusListener {
     const { bus, directory, isHeard } = this.deps;
     return directory.map().allShards.some((shard) => {
       const { id } = shard;
-      // A new shard has no changes yet, but a merged shard may not have sent its last changes.
+      // Skip a shard that a split is still filling, because it has no changes yet. A merged shard has no slots either,
+      // but it may not have sent its last changes.
       if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
       const leader = directory.leaderOf(id);
       return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));

@@ -2,8 +2,9 @@
  * Runs the commands that other nodes forward to this node's shard leaders. It never forwards a command again, which
  * could cause loops. If another node is the leader, the command is rejected with that node's ID.
  *
- * All responses from one turn share a frame. If the link is full, frames are buffered up to a limit until it drains. If
- * the commands came through a relay, the responses go back through the same relay (relays.ts).
+ * All responses to one node from one turn of the host's loop share a frame. If the link is full, frames are buffered up
+ * to a limit until it drains. If the commands came through a relay, the responses go back through the same relay
+ * (relays.ts).
  */
 import {
   ByteWriter,
@@ -31,15 +32,15 @@ const HOPS_MAX = 3;
 const PENDING_BYTES_MAX = 64 * 1024 * 1024;
 const FRAME_BYTES_MAX = 4 * 1024 * 1024;
 /**
- * The limit on responses buffered for a full link. At half the limit, the node's commands are rejected. Beyond the
- * limit, responses are dropped and counted.
+ * The limit on responses buffered for a peer whose link is full. At half the limit, that peer's new commands are
+ * rejected. Beyond the limit, responses are dropped and counted.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /** Pending commands are counted in units of this size. Each takes at least two units to account for its overhead. */
 const UNIT_BYTES = 64;
 /**
- * A token is the request's ID plus this factor times the command's units, so a response identifies how many units to
- * free.
+ * A command's token is its request ID plus this factor times its number of units. The token therefore shows how many
+ * units to free when the command finishes.
  */
 const UNIT_FACTOR = 4294967296;
 
@@ -52,7 +53,10 @@ export interface ForwardServerDeps {
   /** Returns the group's known leader, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly writeRefusal: () => ErrorReason | null;
-  /** The node that forwarded a command may not be aware of the restore yet. */
+  /**
+   * Whether the cluster is being restored. It is checked here too, because the forwarding node may not be aware of it
+   * yet.
+   */
   readonly isRestoring: () => boolean;
 }
 
@@ -150,7 +154,9 @@ class PeerAnswers implements CommandSink {
   }
 }
 
-/** Combines two node IDs into one key. IDs count up from 1, and never get high enough to make the key inexact. */
+/**
+ * Combines a node's ID and its relay's ID into one numeric key. IDs count up from 1, so the key stays a safe integer.
+ */
 const VIA_FACTOR = 2 ** 32;
 
 export class ForwardServer {
@@ -161,7 +167,10 @@ export class ForwardServer {
 
   constructor(private readonly deps: ForwardServerDeps) {}
 
-  /** `via` is the relay, or 0 if the request came directly. For `context` and the witness, see forward-frame.ts. */
+  /**
+   * `via` is the relay, or 0 if the request came directly. For `context`, `witness` and `witnessTerm`, see
+   * codec/peer/forward-frame.ts.
+   */
   onRequest(
     from: NodeId,
     via: NodeId,
@@ -255,7 +264,9 @@ export class ForwardServer {
     return relays.send(node, via === 0 ? relays.viaOf(node) : via, 0, frame);
   }
 
-  /** The callers get no response, so their commands time out with OUTCOME_UNKNOWN. */
+  /**
+   * Counts dropped responses. Their commands time out on the forwarding node, where writes fail with OUTCOME_UNKNOWN.
+   */
   onAnswersLost(count: number): void {
     this.deps.metrics.overloaded('forward_answers').inc(count);
   }

@@ -10,7 +10,10 @@ import { encodeRelayed, encodeUndelivered } from '../../codec/index.js';
 import type { Logger, PeerNetwork } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 
-/** If the node's process has exited, other nodes lead its shards after this delay, and no relay is needed. */
+/**
+ * How long a link must be down before a relay is used. If the node's process has exited, other nodes lead its shards by
+ * then, and no relay is needed.
+ */
 const RELAY_AFTER_MS = 1000;
 /** After a node fails to relay a frame, it isn't used as a relay for this long. */
 const UNABLE_MS = 1000;
@@ -77,7 +80,8 @@ export class Relays {
       return false;
     }
     if (peers.send(to, 'forward', frame)) return true;
-    // The link is full or down. A link that was never open triggers no link-down event.
+    // The link is full or down. If it is down, record that here, because a link that was never open triggers no
+    // link-down event.
     if (!this.up.has(to) && !this.downSince.has(to)) this.downSince.set(to, this.deps.now());
     return false;
   }

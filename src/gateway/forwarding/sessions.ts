@@ -24,8 +24,8 @@ import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../pending-commands.js';
 
 /**
- * Much longer than any deadline, but short enough that shards don't retain much for clients that are gone. A node
- * rejects writes whose session claims a longer lifetime.
+ * A session's lifetime. It is much longer than any deadline, but short enough that shards don't retain much for clients
+ * that are gone. A node rejects writes whose session claims a longer lifetime.
  */
 export const SESSION_LIFETIME_MS = 600_000;
 
@@ -60,15 +60,15 @@ export class SessionGrants {
 }
 
 /**
- * After a shard rejects the session because it is full, writes that don't need a session are sent without one for this
- * long.
+ * If a shard rejects the node's session because its session table is full, writes that don't need a session are sent
+ * without one for this long.
  */
 const WITHOUT_SESSION_MS = 1_000;
-/** How often watched sessions check whether they have something to settle. */
+/** How often the sessions passed to `watch` check whether they need to send `settle` (see `NodeSession`). */
 const SETTLE_MS = 20;
 /**
- * While a pop is unsettled, the node sends the shard a keepalive at this interval. It is well below
- * `REDELIVER_AFTER_MS`.
+ * While a pop is unsettled (its reply hasn't been confirmed as delivered), the node sends the shard a keepalive at this
+ * interval. It is well below `REDELIVER_AFTER_MS`.
  */
 const ALIVE_MS = 2_000;
 /** A shard's memory overhead for each stored reply. */
@@ -112,8 +112,8 @@ export class NodeSessions {
   }
 
   /**
-   * The shard considers the session expired. `shardMs` is a grant time that the shard would accept, however far off its
-   * clock is.
+   * Replaces a session that the shard has rejected as expired. `shardMs` is the shard's own time. It becomes the new
+   * session's grant time, so that the shard accepts the session no matter how wrong its clock is.
    */
   onExpired(session: NodeSession, shardMs: WallMs | null): void {
     if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
@@ -125,7 +125,10 @@ export class NodeSessions {
     for (const session of this.unsettled) if (isGone(session.shard)) this.unsettled.delete(session);
   }
 
-  /** Call this before sending a write to the shard. Settling pops at that point needs no extra log entry. */
+  /**
+   * Call this before sending a write to the shard. It settles delivered pops, so that the `settle` operation can share
+   * the write's log entry.
+   */
   beforeWrite(shard: GroupId): void {
     if (this.unsettled.size > 0) this.current.get(shard)?.settlePops();
   }
@@ -162,9 +165,9 @@ export class NodeSessions {
 }
 
 /**
- * This node's session in one shard. Each write also reports which stored replies the shard may drop. If no write
- * follows, a `settle` operation reports that instead. `settle` also lists the unsettled pops whose replies have been
- * written to their clients.
+ * This node's session in one shard. Each write also reports which stored replies the shard may drop. If no further
+ * write is sent, a `settle` operation reports that instead. `settle` also lists the pops whose replies have been
+ * written to their clients, so that the shard doesn't redeliver them.
  */
 export class NodeSession implements ResultSink {
   /** Counts `settle` operations. At most one is in flight. */
@@ -179,7 +182,9 @@ export class NodeSession implements ResultSink {
   private isWatched = false;
   /** The number of pops that the shard has recorded, but that haven't been written to their clients or put back. */
   private openPops = 0;
-  /** The sequences of delivered pops, for the next `settle` and for the one in flight. */
+  /**
+   * The sequences of delivered pops. `written` is for the next `settle`, and `settling` is for the `settle` in flight.
+   */
   private written: number[] = [];
   private settling: number[] | null = null;
   private settledAtMs: MonoMs = 0;
@@ -205,7 +210,7 @@ export class NodeSession implements ResultSink {
     return this.window.isFull;
   }
 
-  /** Whether the shard recently rejected the session because it was full. */
+  /** Whether the shard recently rejected this session because its session table was full. */
   get isRefused(): boolean {
     return this.refusedUntilMs !== 0 && this.nowMs < this.refusedUntilMs;
   }

@@ -1,5 +1,6 @@
 /**
- * Forwards commands to the nodes that lead their shards, using one frame per node and host turn.
+ * Forwards commands to the nodes that lead their shards. All commands for one node from one turn of the host's loop
+ * share a frame.
  *
  * Each frame is kept until all of its commands have responses, so a rejected command can be sent elsewhere without a
  * separate copy. The forwarder never resends anything itself. When a link breaks, it reports the commands that were in
@@ -27,8 +28,8 @@ import { firstHop, type Relays } from './relays.js';
 /** The maximum number of commands per frame. A request's ID is its batch number times this value, plus its position. */
 const BATCH_COMMANDS_MAX = 4096;
 /**
- * Only a frame with a single command can be larger. So if each command fits the link's limit, batching never exceeds
- * it.
+ * The size limit of a frame with several commands. Only a frame with a single command can be larger, so batching never
+ * pushes a frame over the link's size limit.
  */
 const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
@@ -81,7 +82,10 @@ export interface ShardForwarderDeps {
   readonly sink: CommandSink;
   /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
-  /** Called just before a result which indicates that the command may have to be resent. */
+  /**
+   * Called just before delivering a result after which the command may have to be resent, so that its bytes can be
+   * copied.
+   */
   readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }
 

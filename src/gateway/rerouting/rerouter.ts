@@ -71,8 +71,8 @@ import { planOf, type Round } from '../transactions/plans.js';
 /** The delay before querying a shard again if it is behind the map or didn't respond. */
 const RETRY_MS = 10;
 /**
- * The delay before querying a shard again if it is sealed or ahead of the map. This is only a fallback, because the
- * next map ends both states.
+ * The delay before querying a shard again if it is sealed or ahead of the map. This is only a fallback, because in both
+ * cases a new map arrives and triggers a query.
  */
 const REFRESH_MS = 500;
 /** The value of `PendingCounts.heldFrom` while the connection has a cross-shard transaction. */
@@ -109,7 +109,7 @@ interface HeldRequest {
   readonly handle: number;
   readonly sequence: number;
   readonly request: Uint8Array;
-  /** The shard that last rejected the request, and the tag that it rejected, or 0. */
+  /** The shard that last rejected the request, and the route tag that it rejected. The tag is 0 if there was none. */
   refusedBy: GroupId;
   refusedTag: number;
   /** Set if the request is a cross-shard transaction, or would become one if its keys were in multiple shards. */
@@ -200,7 +200,7 @@ export class Rerouter {
     return view;
   }
 
-  /** Connections that have pending commands under these views take a detour. */
+  /** Replaces outdated views. Connections that have pending commands routed by these views take a detour. */
   private replaceViews(views: readonly ShardView[]): void {
     const { table } = this.deps;
     for (const view of views) {
@@ -213,8 +213,8 @@ export class Rerouter {
   }
 
   /**
-   * Updates the shard's ownership to match this node's map, so that nothing waits for the coordinator, and reads its
-   * tag.
+   * Queries the shard for its route tag. If the shard is behind this node's map, this first sends it its new ownership,
+   * so that commands don't have to wait for the coordinator to do that.
    */
   private ask(view: ShardView): void {
     const { now, submit, ownershipOf } = this.deps;
@@ -316,7 +316,7 @@ export class Rerouter {
     const view = table.viewOf(row) as ShardView;
     const tag = routeTagOf(bytes, start);
     refusals.inc();
-    // A read without a tag may have reached a lagging replica.
+    // A read without a tag may have been rejected by a lagging replica, so send it to the leader next time.
     if (tag === 0 && !isInLog(table.flagsOf(row))) table.setLinearizable(row);
     if (tag !== 0 && view.isCurrent && view.next === null) this.replaceViews([view]);
     this.hold(row, bytes, start, end, tag);
@@ -373,7 +373,8 @@ export class Rerouter {
           timeoutMs: 0,
         }),
       );
-      // Shards that are open now can't receive any of the keys of the commands that are about to wait.
+      // New commands for shards that are open now needn't be held. Those shards can't receive any of the keys that the
+      // held commands use.
       counts.heldFrom = this.openedViews + 1;
     }
     return detour;
@@ -472,7 +473,7 @@ export class Rerouter {
       return view.next === null ? 'served' : sealVerdictOf(request, view.next);
     });
     const refusing = views.filter((_, index) => verdicts[index] === 'refused');
-    // The shard and the map agree, so no later map would help.
+    // An open shard rejected the request even though it agrees with the map, so waiting for a later map wouldn't help.
     if (refusing.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
     for (const view of refusing) this.ask(view);
     held.sealedBy = refusing.find(({ next }) => next !== null);
@@ -551,7 +552,7 @@ export class Rerouter {
       deadline,
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };
-    // From here on, only the driver can determine the outcome.
+    // From here on, only the driver can determine the outcome, so the gateway must not time these commands out.
     for (const row of rows) {
       table.setDeadline(row, Infinity);
       if (table.isWrite(row)) table.mark(row, Mark.inDoubt);

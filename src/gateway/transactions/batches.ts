@@ -9,12 +9,15 @@ import type { Round } from './plans.js';
 export const BATCH_REQUESTS_MAX = 256;
 export const BATCH_BYTES_MAX = 256 * 1024;
 
-/** Whether the plan needs the driver. Otherwise its only piece is the whole request. */
+/** Whether the plan needs a cross-shard transaction. If it doesn't, its only piece is the whole request. */
 export function isAcrossShards({ join, next }: Round): boolean {
   return join !== null || next !== undefined;
 }
 
-/** Returns false if the request has multiple rounds, is likely to fail, or is a pop that may have to be put back. */
+/**
+ * Whether the request may join a batch. It may not if it has multiple rounds, is likely to fail, or is a pop that may
+ * have to be put back.
+ */
 export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
   const [op = 0, headerFlags] = request;
   if (next !== undefined || ifChanged !== undefined || pieces.length === 0 || headerFlags !== 0) return false;

@@ -41,11 +41,11 @@ import { elementsOf } from '../division.js';
 import { Latches, type Latch } from './latches.js';
 import type { Round } from './plans.js';
 
-/** The timeout of `finish` and `forget`. After it, the shards' leaders take over. */
+/** The timeout of `finish` and `forget`. If they time out, the shards' leaders complete them (resolver.ts). */
 export const FINISH_MS = 2000;
 /**
- * This long after taking its first lock, an ordered attempt prepares all remaining shards in parallel. It has to decide
- * before the resolver releases that lock.
+ * How long an ordered attempt may keep locking shards one by one after taking its first lock. It then prepares all
+ * remaining shards in parallel, because it has to reach a decision before the resolver releases that first lock.
  */
 const ORDERED_MS_MAX = 750;
 /** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
@@ -151,7 +151,8 @@ export class TransactionDriver {
       const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
       new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
     };
-    // With two shards there is only one `prepare`, which waits for locks instead of being rejected.
+    // With two shards, no latch is needed. There is only one `prepare`, and it waits for locks instead of being
+    // rejected.
     if (attempt.isRead || attempt.tags.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
@@ -235,7 +236,10 @@ export class TransactionDriver {
     return outcome;
   }
 
-  /** Runs in the background. Afterward, `home` may drop its commit record. */
+  /**
+   * Sends the outcome to these shards in the background. Once they have all applied it, `home` may drop its commit
+   * record.
+   */
   private finish(
     transaction: Transaction,
     shards: readonly GroupId[],

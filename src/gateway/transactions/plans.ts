@@ -75,8 +75,8 @@ export interface Round extends Division {
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
 /**
- * The limit on the keys of a request with guests (see `Guest`). Each key is read by a separate call, and the driver
- * can't pause while it builds those calls.
+ * The maximum number of keys in a request that needs guests (see `Guest`). Each key is read by a separate call, and the
+ * driver can't pause while it builds those calls.
  */
 const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
@@ -103,8 +103,8 @@ function answer(result: Uint8Array): Round {
 }
 
 /**
- * A round with one piece and no `join` needs no transaction, because its keys are in one shard. For `otherKeys`, see
- * `Indivisible`.
+ * Returns the request's first round. If it has one piece and no `join`, the request needs no transaction, because its
+ * keys are in one shard. For `otherKeys`, see `Indivisible`.
  */
 export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
   const parsed = parse(request);
@@ -179,7 +179,7 @@ function wordOf(arg: Uint8Array): string {
   return arg.length > 32 ? '' : decodeUtf8(arg, 0, arg.length).toLowerCase();
 }
 
-/** Accepts only the simple forms. Any other form is left for the command itself to validate. */
+/** Whether the argument is a timeout in its simple form. Any other form is left for the command itself to validate. */
 function isTimeout(arg: Uint8Array): boolean {
   return /^\d{1,9}(\.\d*)?$/.test(wordOf(arg));
 }
@@ -251,8 +251,8 @@ function planFirstPop({ command, keys, args }: Parsed, call: Call, map: ShardMap
 }
 
 /**
- * Reads each stream in its own shard. The first round checks for the group, so that an error reports the first stream
- * without it.
+ * Plans an XREADGROUP, which reads each stream in its own shard. The first round checks that every stream has the
+ * consumer group, so that an error names the first stream that doesn't.
  */
 function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardMap): Round | null {
   const { request, keys, args } = parsed;
@@ -264,7 +264,7 @@ function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardM
     new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length),
     true,
   );
-  // Inside a transaction, an error is a result like any other.
+  // Wrap each check in a transaction, so that an error is returned as an ordinary result instead of aborting the round.
   const pieces = keys.map((_, at) => {
     const check = call('xpending', at, args[groupAt - 1] as Uint8Array, '-', '+', '0');
     return transactionOf(check.slot, [], [check], null);
@@ -276,16 +276,19 @@ function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardM
   return { pieces, join: null, next };
 }
 
-/** Accepts only the simple forms, like `isTimeout`. */
+/**
+ * Whether the argument is a stream ID in its simple form. Any other form is left for the command itself to validate.
+ */
 function isGroupReadId(arg: Uint8Array): boolean {
   return /^(>|\d{1,19}(-\d{1,19})?)$/.test(wordOf(arg));
 }
 
-// All other requests run in a single shard. Keys from other shards are temporarily copied there as guests.
+// A request that can't be divided or rewritten runs in a single shard. Its keys from other shards are temporarily
+// copied there, and are called guests.
 
 interface Guest extends Key {
   readonly slot: Slot;
-  /** Null until it has been read. */
+  /** The key's serialized value, or null until it has been read. */
   image: Uint8Array | null;
   sizeBytes: number;
 }
@@ -344,7 +347,8 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
     const shard = map.shardIdOfSlot(slot);
     bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
   }
-  // On a tie, pick the lowest shard, which isn't the home. The home's writes can then be sent with the decision.
+  // On a tie, pick the lowest shard. The home is the highest shard, so the home's writes can then be sent together with
+  // the decision.
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 

@@ -21,7 +21,7 @@ import { FINISH_MS, type SubmitStep, type TransactionDriver } from './driver.js'
 /** How long a leader waits for a transaction's driver before it steps in. */
 export const RESOLVE_AFTER_MS = 1500;
 const POLL_MS = 100;
-/** A part that reaches this age wasn't resolved on the first try. */
+/** A prepared part that reaches this age wasn't resolved on the first try, and is reported as stuck. */
 const STUCK_AFTER_MS = 2 * RESOLVE_AFTER_MS;
 
 export interface ResolverDeps {
@@ -33,7 +33,7 @@ export interface ResolverDeps {
   readonly metrics: GatewayMetrics;
 }
 
-/** A part whose home hasn't responded. */
+/** One shard's prepared part of a transaction whose home shard hasn't responded. */
 export interface StuckPart {
   readonly shard: GroupId;
   readonly part: PreparedPart;
@@ -70,7 +70,7 @@ export class TransactionResolver {
     return resolved;
   }
 
-  /** Also retries failed requests. */
+  /** Resolves the transactions that are overdue, and retries requests that failed. */
   poll(): void {
     const nowMs = this.deps.now();
     if (nowMs - this.polledAtMs < POLL_MS) return;
@@ -118,7 +118,7 @@ export class TransactionResolver {
           this.resolved[outcome]++;
         },
       );
-    // A home shard is retired only when it has no commit records, so this transaction didn't commit.
+    // A shard is retired only when it has no commit records. So if the home is retired, this transaction didn't commit.
     if (this.isRetired(home, mapVersion)) finish(false);
     else
       this.ask(

@@ -1,19 +1,22 @@
 /**
- * The messages between a node with blocked clients and the leaders of their shards (docs/decisions/0107-blocking-commands.md).
+ * The messages between a node with blocked clients and the leaders of their shards
+ * (docs/decisions/0107-blocking-commands.md).
  *
  *   ticketPark    u32 ticket | u32 shard | u8 database | u64 rank | u32 count | value argument…
  *   ticketLeave   u32 ticket
- *   ticketUpdate    u32 ticket | u8 news | u64 rank | u32 index of a key
+ *   ticketUpdate  u32 ticket | u8 news | u64 rank | u32 index of a key
  *
- * The arguments are those of the read `readiness`. A new ticket has rank 0, and gets its rank from the leader.
+ * A ticket is a blocked client's place in line (tickets.ts), and its rank is its position. A new ticket has rank 0, and
+ * gets its rank from the leader. The arguments are those of the `readiness` read, which checks whether the client can
+ * be served.
  */
 import { copyBytes, type ByteWriter, type NodeId } from '../../base/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusListener, BusTopic, MessageBus } from '../bus/cluster-bus.js';
 
 /**
- * The numbers are sent on the wire, and must never be reused. After any news except `parked`, the leader no longer
- * holds the ticket.
+ * The values of the `news` byte. The numbers are sent on the wire, and must never be reused. After any value except
+ * `parked`, the ticket is no longer waiting in line on the leader.
  */
 export const TicketUpdate = {
   parked: 0,

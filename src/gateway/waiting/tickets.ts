@@ -15,7 +15,10 @@ import { TICKET_BYTES_MAX, TicketUpdate, type TicketBus } from './ticket-message
 const IDS_PER_START = 0x9e3779b1;
 
 export interface TicketHolder {
-  /** The key at `keyIndex` has elements available or, with `hasFailed`, an error. The ticket is idle again. */
+  /**
+   * The key at `keyIndex` has elements available. If `hasFailed` is true, the client's command would get an error on
+   * that key instead. The ticket is idle again.
+   */
   onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void;
   /** The ticket is idle again. With `hasNewLeader`, it is worth trying to park it again immediately. */
   onTicketLost(hasNewLeader: boolean): void;

@@ -5,7 +5,8 @@
  *
  * A line holds the tickets that wait for the same condition on one key. It is checked against the applied state
  * whenever its key or its tickets change, so a wake-up can't be lost to a race. A woken ticket leaves all of its lines,
- * and claims its elements until its node reports back or the claim expires.
+ * and claims the elements that its client will take. They aren't offered to other tickets until the ticket's node
+ * reports back or the claim expires.
  */
 import {
   ANY_STALENESS_MS,
@@ -45,7 +46,10 @@ export const TICKETS_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
 const INBOX_BYTES_MAX = 16 * 1024 * 1024;
 const MESSAGE_OVERHEAD_BYTES = 128;
-/** The total size of the tickets added or removed in one event loop turn. This takes a few milliseconds. */
+/**
+ * The limit on the total size of the tickets added or removed in one event loop turn. That much work takes a few
+ * milliseconds.
+ */
 const TURN_BYTES_MAX = 1024 * 1024;
 /** Keeps ranks within the safe integers, whatever a clock or another node reports. */
 const RANK_MAX = 2 ** 53 - 2;
@@ -94,8 +98,8 @@ interface Line {
   /** The number of elements that woken tickets are expected to take. */
   claimed: number;
   /**
-   * How many claims have expired in a row. Each wakes one extra ticket, to get past an unresponsive node's tickets
-   * quickly.
+   * How many claims have expired in a row. Each expired claim wakes one extra ticket, so that the line quickly gets
+   * past an unresponsive node's tickets.
    */
   expired: number;
 }
@@ -206,7 +210,7 @@ export class WaitQueues implements BusListener {
     const [group, database, givenRank, count] = [r.u32(), r.u8(), r.u64(), r.u32()];
     const args = new EncodedArguments().read(r.buffer, r.position, r.end);
     const keyCount = Math.floor((args.count - 1) / READINESS_STEP);
-    // A line stores its arguments twice, in its name and in its read.
+    // A line stores its arguments twice, in its `name` and in its `check`.
     const bytes = 2 * r.remaining + KEY_OVERHEAD_BYTES * keyCount;
     // Ranks are based on the clock, so that they are comparable with ranks from the previous leader.
     const rank =
@@ -296,8 +300,8 @@ export class WaitQueues implements BusListener {
 }
 
 /**
- * How many elements are available to a line. `failed` means that its clients get an error, and `unknown` that this
- * replica can't determine it.
+ * How many elements are available to a line. `failed` means that its clients get an error. `unknown` means that this
+ * replica can't determine the number.
  */
 type Supply = number | 'failed' | 'unknown';
 
