@@ -24,7 +24,7 @@ import { PURSE_KEYS } from './verdict/check-bank.js';
 
 const TARGET = 'backups';
 const PAUSE_MS = [2_000, 6_000] as const;
-/** Runs longer than this pause longer between backups, because every backup has to be restored. */
+/** In runs that last longer than this, the pauses between backups grow, because every backup has to be restored. */
 const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
@@ -64,7 +64,7 @@ export class Backups {
     private readonly runSeconds: number,
   ) {}
 
-  /** After all faults are healed, one more backup and one more archive cut must succeed. */
+  /** Creates and archives backups until the run ends. Then one more backup and one more archive cut must succeed. */
   async run(): Promise<void> {
     await Promise.all([this.keepCreating(), this.keepArchiving()]);
   }

@@ -53,16 +53,16 @@ export interface Evidence {
   readonly lastReads: LastReads | null;
   readonly near: NearFindings;
   readonly keyWatch: WatchFindings | null;
-  /** Also null if the run doesn't read feeds. */
+  /** The feed readers' findings, or null if the run doesn't read feeds. */
   readonly feeds: FeedFindings | null;
-  /** Also null without the `queue` workload. */
+  /** The `queue` workload's findings, or null if the run doesn't include it. */
   readonly queues: readonly QueueFindings[] | null;
-  /** Also null without the corresponding workload. */
+  /** The findings of the `bank` and `append` workloads. Each is null if the run doesn't include that workload. */
   readonly bank: BankFindings | null;
   readonly appends: AppendFindings | null;
   /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
-  /** Also null if the run doesn't create backups. */
+  /** The restored backups, or null if the run doesn't create backups. */
   readonly backups: BackupFindings | null;
   /** The settled cluster's state, before the nodes were stopped. */
   readonly cluster: ClusterResponse | null;

@@ -3,10 +3,10 @@
  * nodes share the machine's real clock, and at most one node's clock is wrong at a time. Most clocks are therefore
  * correct, and rule T4 in docs/internals/spec.md applies:
  *
- * - A leader whose clock is ahead uses it for timestamps up to an offset of 500 ms. Beyond that, it uses the median of
- *   the other nodes' clocks.
- * - A leader whose clock is behind, or that receives the other nodes' messages late, runs its shards' time at 90% speed
- *   in the meantime. When the time catches up, keys written during that period expire early by the accumulated lag.
+ * - A leader whose clock is up to 500 ms ahead uses that clock for timestamps. If it is further ahead, the leader uses
+ *   the median of the nodes' clocks.
+ * - While a leader's clock is behind, or the other nodes' messages reach it late, its shards' time runs at 90% speed.
+ *   When the time catches up, keys written during that period expire early by the accumulated lag.
  *
  * If no such fault was active during a key's lifetime, the only tolerance is for command latency.
  */
@@ -18,8 +18,8 @@ const USUAL_MS = 100;
 const LATE_MS = 10_000;
 const SLOWED_BY = 0.1;
 /**
- * A node whose clock is behind transfers its leaderships after 2 s. Nodes detect the end of a fault from the next
- * frames.
+ * How long a fault can affect expiry after it has ended. A node whose clock is behind transfers its leaderships after
+ * 2 s, and nodes only notice that a fault has ended when they receive new messages.
  */
 const AFTERWARDS_MS = 2_000;
 

@@ -71,8 +71,8 @@ const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
  */
 const CLOCK_REST_MS = 3_000;
 /**
- * A hand-over is short, so other faults would rarely overlap it by chance. These faults are timed to hit it, if the run
- * includes them.
+ * A hand-over is short, so faults would rarely overlap it by chance. The faults in this list are timed to hit a
+ * hand-over, if they are enabled for the run.
  */
 const AIMED_FAULTS: readonly FaultName[] = ['kill', 'power', 'partition', 'one-way', 'pause'];
 const AIM_CHANCE = 0.7;
@@ -89,8 +89,8 @@ export class Nemesis {
   private readonly faulty = new Set<number>();
   private readonly inFlight = new Set<Promise<void>>();
   /**
-   * The only node whose disk loses data that it reported as durable. docs/internals/spec.md guarantees that the cluster
-   * survives this on a minority.
+   * The position of the only node whose disk loses data that it reported as durable. docs/internals/spec.md guarantees
+   * that the cluster survives such losses on a minority of the nodes.
    */
   private readonly weak: number;
   private clockFreeAtMs = 0;

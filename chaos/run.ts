@@ -47,8 +47,8 @@ import { readDisk } from './verdict/read-disks.js';
 import { socketsOf, Watch } from './watch.js';
 
 /**
- * There are many clients, because each blocks on an unavailable shard. They are slow, so that the unblocked clients
- * don't saturate the CPUs.
+ * There are many clients, because an unavailable shard blocks each client that uses it. They pause between requests, so
+ * that the unblocked clients don't saturate the CPUs.
  */
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
@@ -59,13 +59,14 @@ const SDK_WORKERS = 24;
 const NEAR_READERS = 2;
 /** How long a node may keep outdated state after all faults are healed. */
 const ZOMBIE_MS = 10_000;
-/** How long locks may remain. This is twice the time in which a failed driver's locks must be resolved. */
+/** How long transaction locks may remain. This is twice the time allowed for releasing the locks of a failed node. */
 const LOCKS_MS = 10_000;
 /**
- * A merged shard resolves in-doubt writes until it is retired. This delay is longer than any fault can block a client.
+ * The delay before a merged shard is retired. Until then, the shard can still report the outcome of writes that got no
+ * reply. The delay is longer than any fault can block a client.
  */
 const RETIRE_AFTER_MS = 40_000;
-/** Once the clients have stopped, no writes are in doubt, so merged shards can be retired quickly. */
+/** Once the clients have stopped, no write is waiting for its outcome, so merged shards can be retired quickly. */
 const RETIRE_SOON_MS = 1_000;
 /** The maximum time between two faults. */
 const FAULT_MS_MAX = 3_000;
@@ -295,7 +296,8 @@ async function retireMergedShards(cluster: ChaosCluster): Promise<void> {
 }
 
 /**
- * Stops all nodes at once. If they were stopped one by one, the node holding the last quorum would wait for the others.
+ * Stops all nodes at once, and reads their disks. If they were stopped one by one, a node that a quorum depends on
+ * would delay its shutdown until the stopped nodes came back.
  */
 async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): Promise<DiskContents[]> {
   await Promise.all(cluster.dataFolders().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));

@@ -17,7 +17,7 @@ const KIB = 1024;
 
 export interface Sample {
   readonly atMs: number;
-  /** Null if no coordinator was reachable. */
+  /** The coordinator's view of the cluster, or null if no coordinator was reachable. */
   readonly cluster: Pick<ClusterResponse, 'coordinator' | 'shards' | 'plans'> | null;
 }
 

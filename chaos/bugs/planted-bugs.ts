@@ -51,7 +51,8 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         from: 'state.reads.add(context);',
         to: "state.outbox.reads.push({ kind: 'confirmed', context, index: state.log.commit });",
       },
-      // Otherwise the node would remain leader for at most a second, and would rarely serve a read in that time.
+      // Without this second edit, an isolated leader would step down within a second, and would rarely serve a stale
+      // read.
       { file: 'raft/tick.js', from: 'state.options.checkQuorum && !isQuorumActive(state)', to: 'false' },
     ],
     faults: ['partition', 'pause'],

@@ -27,7 +27,7 @@ const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_OWNERSHIP = 20;
-/** A flag bit in a value's length. */
+/** This bit is set in a value's length if a byte with the value's type follows. */
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
 /**
@@ -122,7 +122,7 @@ export class FeedCopy {
     }
   }
 
-  /** Returns false if the value is no longer available. */
+  /** Applies the current event to the copy. Returns false if the event's value is no longer available. */
   private apply(itemOf: ItemOf): boolean {
     const { reader, items, item } = this;
     const { kind, version } = reader;

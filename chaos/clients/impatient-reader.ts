@@ -10,7 +10,7 @@ import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, type ClientContext, type RespConnection } from './workers.js';
 import type { Answer } from './workloads.js';
 
-/** Reads per round. */
+/** The number of reads that are sent every `PULSE_MS`. */
 const READS = 4;
 const FAILED: Answer = { status: 'fail', output: null };
 

@@ -22,7 +22,7 @@ const WATCH_MS_MAX = 8_000;
 export interface WatchedChange {
   readonly shard: number;
   readonly version: number;
-  /** Null for a `resync` event. */
+  /** The key that changed, or null for a `resync` event. */
   readonly key: string | null;
   /** When the event arrived. */
   readonly atMs: number;

@@ -9,7 +9,7 @@ import { QuorateError, type Prng } from '../../src/base/index.js';
 import type { CacheClient } from '../../src/client/index.js';
 import { rest, type ClientContext } from './workers.js';
 
-/** The SDK's default staleness bound. A lower bound needs more probes, and the nodes are already busy. */
+/** The SDK's default staleness bound. With a lower bound, clients would have to contact the busy nodes more often. */
 export const MAX_STALE_MS = 1_000;
 const NAMESPACE = 'near';
 const WAYS = ['set', 'delete', 'tag'] as const;
@@ -38,7 +38,7 @@ export interface NearRead {
 }
 
 export interface NearFindings {
-  /** The writes to each key are in order. */
+  /** The writes to each key are listed in the order in which they were made. */
   readonly writes: readonly NearWrite[];
   readonly reads: readonly NearRead[];
 }

@@ -34,7 +34,7 @@ const POLL_MS = 500;
 const PAGE_JOBS = 1_000;
 
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
-/** Both destinations are in the same slot as list `a`, so jobs from `b` move across shards. */
+/** The destination lists of `a` and `b` are both in the slot of `a`, so jobs from `b` move across shards. */
 const destinationOf = (key: string): string => `queue:taken:{a}:${key}`;
 /** A job consists of its ID, a space and padding. */
 const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';

@@ -158,8 +158,8 @@ export class SdkWorker extends Worker {
 const LOST = Symbol('lost');
 
 /**
- * Errors that guarantee that the command was never appended to the log. A value may be too large for its shard's
- * current memory budget.
+ * Errors that guarantee that the command was never appended to the log. "Too large" is expected because a value may
+ * exceed its shard's current memory budget.
  */
 export const REJECTIONS =
   /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
@@ -208,7 +208,8 @@ export class RespWorker extends Worker {
 function callFor(connection: RespConnection, asked: ClientRequest, isScript: boolean): Promise<Reply> {
   if (workloadOf(asked.key) !== 'transaction') {
     const words = wordsOf(asked);
-    // A scripted read returns its value in an error, and error messages are cut at 64 KiB.
+    // A scripted `get` normally returns its value in an error. Errors are cut at 64 KiB, so large values can't use that
+    // script.
     const op = asked.op === 'get' && workloadOf(asked.key) === 'large' ? 'plain' : asked.op;
     return connection.call(...(isScript ? asScript(op, words) : words));
   }
@@ -219,7 +220,7 @@ function callFor(connection: RespConnection, asked: ClientRequest, isScript: boo
   return Promise.all(replies).then((all) => all[3] as Reply);
 }
 
-/** The Redis protocol never returns versions, so none of these commands compares them. */
+/** Returns the Redis command for a request. The Redis protocol has no versions, so no command compares them. */
 function wordsOf({ op, key, value, text = String(value), ttlMs }: ClientRequest): (string | number)[] {
   const ending = ttlMs === undefined ? [] : ['PX', ttlMs];
   switch (op) {

@@ -43,7 +43,10 @@ export type WorkloadName = (typeof WORKLOADS)[number];
 /** These workloads check that several keys change together, which eviction would break. */
 export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append'];
 
-/** At least one workload must write, and `large` alone sends too few requests. */
+/**
+ * Returns the selected client workloads. Adds `register` if there are none, or only `large`, which sends too few
+ * requests.
+ */
 export function clientWorkloads(workloads: readonly WorkloadName[]): readonly ClientWorkload[] {
   const chosen = CLIENT_WORKLOADS.filter((name) => workloads.includes(name));
   return chosen.some((name) => name !== 'large') ? chosen : ['register', ...chosen];
@@ -52,14 +55,14 @@ export function clientWorkloads(workloads: readonly WorkloadName[]): readonly Cl
 const EPOCH_MS = 4_000;
 const KEYS = 12;
 const TTL_MS: readonly [number, number] = [800, 2_000];
-/** A TTL that is longer than a key stays in use, so no client may see the key expire. */
+/** This TTL outlasts the period in which clients use a key, so no client may see the key expire. */
 const LONG_TTL_MS: readonly [number, number] = [8_000, 12_000];
 /** The number of `steady` keys. They cover all shards, and stay in use long enough for snapshots to be sent. */
 const STEADY_KEYS = 48;
 const STEADY_EPOCH_MS = 60_000;
 /** The number of `large` keys. They are never replaced, so that large values don't pile up. */
 const LARGE_KEYS = 3;
-/** Sizes double this many times, so that small and large values are equally common. */
+/** The largest `large` value is this many doublings above the smallest. Each doubling is equally likely. */
 const LARGE_DOUBLINGS = 8;
 
 /** The reply that a client received. `output` is null for a missing key. */
@@ -135,7 +138,10 @@ export function draw(
   }
 }
 
-/** The other key of a pair that is only changed together with `key`. A hash tag keeps every other pair in one shard. */
+/**
+ * Returns the other key of the pair, which is always changed together with `key`. Half of the pairs use a hash tag, so
+ * that both keys are in one shard.
+ */
 export function twinOf(key: string): string {
   return /[02468]$/.test(key) ? `twin:{${key}}` : `twin:${key}`;
 }

@@ -1,7 +1,7 @@
 /**
  * A server process in a chaos run: the released program, with fault injection for its disk and clock
- * (docs/decisions/0020-fault-injection.md). Its position (`place`) in the run is fixed, but its id changes if
- * it has to start over with an empty directory.
+ * (docs/decisions/0020-fault-injection.md). The harness identifies a node by its position (`place`), counting from 1.
+ * The position is fixed, but the node's id changes if it has to start over with an empty directory.
  */
 import { rmSync } from 'node:fs';
 

@@ -49,8 +49,8 @@ const REFUSED = 78;
 /** How long an fsync hangs before the power is cut. */
 const HELD_MS = [30, 300] as const;
 /**
- * The delay between inspecting the logs and killing the node to flip a bit in them. It is many times the watermark's
- * lag.
+ * The delay between noting the sizes of a node's logs and killing the node to flip a bit in them. It is long enough for
+ * the node's watermark file to record that data as durable (bit-flips.ts).
  */
 const WATERMARK_MS = 500;
 
@@ -68,7 +68,7 @@ export class ChaosCluster {
   /** Unexpected or unclean node exits. The run continues, but counts as failed. */
   readonly errors: string[] = [];
   private readonly control: ReturnType<ClusterAccess['createControl']>;
-  /** Indexed by position. The node ids are in `ids`. */
+  /** The nodes, in the order of their positions (chaos-node.ts). Their ids are in `ids`. */
   private readonly nodes: ChaosNode[] = [];
   private readonly ids: number[] = [];
   /**
@@ -175,7 +175,7 @@ export class ChaosCluster {
     await until(async () => (await this.ask('config', request)) !== null, `${name} is ${value}`);
   }
 
-  /** The pid is 0 for a node that isn't running. */
+  /** Each node's pid, or 0 for a node that isn't running. */
   pids(): number[] {
     return this.nodes.map(({ running }) => (running === null || running.isEnded ? 0 : running.pid));
   }
@@ -251,8 +251,8 @@ export class ChaosCluster {
   }
 
   /**
-   * The cluster drains a node whose disk fails repeatedly. This puts the node back in service, so that the run has more
-   * data to corrupt there.
+   * The cluster drains a node whose disk fails repeatedly. This method puts the node back in service, so that it has
+   * data for later faults to corrupt.
    */
   private async keep(place: number): Promise<void> {
     const id = this.ids[place - 1] ?? 0;
@@ -262,8 +262,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Whether each of a node's replicas is a voter and has all the entries that it acknowledged. Until then, the
-   * replica's shard is short of one replica.
+   * Whether each of a node's replicas is a voter and has all the entries that it acknowledged. A replica that isn't
+   * such a voter leaves its shard one replica short.
    */
   private async isWhole(place: number): Promise<boolean> {
     const status = await this.askNode(this.node(place), 'status', {}, CALL_MS);
@@ -282,7 +282,7 @@ export class ChaosCluster {
     );
   }
 
-  /** Returns 0 if no node reports a coordinator. */
+  /** Returns the coordinator's position, or 0 if no node reports a coordinator. */
   async coordinator(): Promise<number> {
     return this.leaderOf(META_GROUP);
   }
@@ -510,7 +510,7 @@ export class ChaosCluster {
     );
   }
 
-  /** Returns null if the request was rejected or no node responded. */
+  /** Sends an admin request. Returns null if it was rejected or no node responded. */
   manage(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }

@@ -16,7 +16,7 @@ export const callerAddress = (place: number): string => `${CALLERS}${place}`;
 const CALLERS = '127.0.1.';
 const FAST: Slowness = { delayMs: 0, bytesPerSecond: Infinity };
 
-/** The positions of the nodes at both ends of a passage. */
+/** The positions of the sending and the receiving node of a `Passage`. */
 interface Ends {
   readonly from: number;
   readonly to: number;
@@ -77,7 +77,7 @@ export class Links {
     return ends !== null && (this.cuts.get(`${ends.from}>${ends.to}`) ?? 0) > 0;
   }
 
-  /** The worst values among all active faults. */
+  /** Returns the longest delay and the lowest rate among the active faults. */
   private slowness(): Slowness {
     let [delayMs, bytesPerSecond] = [0, Infinity];
     for (const one of this.slow) {

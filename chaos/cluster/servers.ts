@@ -10,7 +10,7 @@ import type { ChaosOptions } from '../evidence.js';
 
 type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed'>;
 
-/** Per-node memory limits. The first is far more than the clients write. */
+/** Per-node memory limits. Runs without eviction get far more memory than the clients fill. */
 const MEMORY_MAX_BYTES = 256 * 1024 * 1024;
 const LITTLE_MEMORY_BYTES = 96 * 1024 * 1024;
 /**
@@ -18,7 +18,7 @@ const LITTLE_MEMORY_BYTES = 96 * 1024 * 1024;
  */
 const FEW_ITEMS = 500;
 
-/** This also bounds the memory of a node's process (chaos/verdict/check-resources.ts). */
+/** Returns each node's `memory.max`. chaos/verdict/check-resources.ts derives the process's memory bound from it. */
 export function memoryMaxBytes({ evicts }: Pick<Chosen, 'evicts'>): number {
   return evicts ? LITTLE_MEMORY_BYTES : MEMORY_MAX_BYTES;
 }
@@ -29,7 +29,9 @@ export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAcce
   return { program: programFor(sandbox, chosen), settings: [...settings, ...access.serverFlags], access };
 }
 
-/** Every other seed uses leases. Planted bugs use `quorum`, because their rules apply to that mode. */
+/**
+ * Odd seeds use lease reads. Runs with a planted bug use `quorum` reads, because the broken rules apply to that mode.
+ */
 function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
   return bug === null && seed % 2 === 1 ? 'lease' : 'quorum';
 }

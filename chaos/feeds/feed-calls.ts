@@ -19,7 +19,10 @@ export interface FeedItem {
   readonly expiryMs: number;
   readonly key: string;
   readonly type: number;
-  /** For a large collection, this holds the record counts of its trees, in the format of chaos/clients/feed-copy.ts. */
+  /**
+   * The item's value. For a large collection, it is the record counts of the collection's trees, in the format of
+   * chaos/clients/feed-copy.ts.
+   */
   readonly value: string;
 }
 

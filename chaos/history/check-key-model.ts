@@ -16,7 +16,7 @@
 import type { HistoryLine } from './history-record.js';
 
 export interface KeyState {
-  /** Null if the key doesn't exist. */
+  /** The key's value, or null if the key doesn't exist. */
   readonly value: string | null;
   /** The key can't expire before this time. Infinity if it has no TTL. */
   readonly earliestNs: number;
@@ -180,7 +180,7 @@ function stepCompare(
     if (o.op === 'cad') return absent(Math.max(state.floor, above));
     return changed(state, o, String(o.value), lifetime(o, bounds), above);
   }
-  // If the version is unknown, it may differ from the expected version.
+  // The comparison failed. That is possible unless the key is known to have the expected value or version.
   const hasForCertain = wanted === undefined ? has : state.version === wanted;
   if (wantsAbsent ? !isPresent : isPresent && hasForCertain) return null;
   if (o.version === undefined) return state;

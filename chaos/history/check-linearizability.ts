@@ -2,14 +2,17 @@
  * Searches for an order of a key's operations that explains every output, with each operation taking effect between its
  * call and its return. Keys are checked independently, because linearizability is a local property.
  *
- * The search makes one pass through time. It tracks all configurations (state, pending operations not yet placed,
- * unknown operations used) that explain the history so far. Operations are placed just in time: when they return, or
- * when an operation that depends on them returns. If no configuration remains, the operation that just returned can't
- * be linearized.
+ * To "place" an operation is to append it to a candidate order. An "unknown operation" is one whose outcome is unknown.
+ * A configuration summarizes a candidate order: the key's state, the pending operations that aren't placed yet, and the
+ * unknown operations that were used.
  *
- * - An operation with an unknown outcome may be placed anywhere after its call, or omitted (linearization-unknowns.ts).
- *   It is only placed directly before an operation that needs it, because in any valid order it can be moved past an
- *   operation that doesn't need it.
+ * The search makes one pass through time, and tracks all configurations that explain the history so far. Operations are
+ * placed just in time: when they return, or when an operation that depends on them returns. If no configuration
+ * remains, the operation that just returned can't be linearized.
+ *
+ * - An unknown operation may be placed anywhere after its call, or omitted (linearization-unknowns.ts). It is only
+ *   placed directly before an operation that needs it, because in any valid order it can be moved past an operation
+ *   that doesn't need it.
  * - An operation that definitely doesn't write is placed as soon as its output matches the state. Placing it later
  *   could only constrain the state further.
  * - A configuration that is subsumed by another is dropped (linearization-configurations.ts). Details that no longer
@@ -17,7 +20,7 @@
  * - A value with a single writer isn't overwritten while successful reads are still waiting for it, because it could
  *   never reappear. Likewise, the search never skips a version that a reply has yet to report.
  * - `before[i]`, if given, is the index of the previous operation on this key from the same connection. The two take
- *   effect in that order. Operations with an unknown outcome impose no order.
+ *   effect in that order. Unknown operations impose no order.
  * - The search stops after `stepsMax` placements and returns "undecided", which callers treat as a failure.
  */
 import type { HistoryLine } from './history-record.js';
@@ -203,7 +206,8 @@ class KeySearch {
   }
 
   /**
-   * For keys where only numbers matter: whether no pending operation expects a number this high or accepts any number.
+   * Whether a counter has passed every number that a pending operation needs, so that the increment was useless. A
+   * successful `del` can use any number. Always false unless `onlyCounts` is set.
    */
   private countsTooFar({ value }: KeyState, open: readonly number[]): boolean {
     if (!this.facts.onlyCounts) return false;

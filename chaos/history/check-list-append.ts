@@ -238,8 +238,9 @@ class ListAppendCheck {
       graph.add(beforeUnseen, writer, rw);
     }
 
-    // If a reader is also an unseen writer, the junction would make it depend on itself, so it gets direct edges
-    // instead. Two such readers form a cycle.
+    // A reader that saw the whole list precedes the unseen writers, through the junction. If the reader is itself an
+    // unseen writer, the junction would make it depend on itself, so it gets direct edges instead. Two such readers
+    // form a cycle.
     let firstReadingWriter = -1;
     for (const [reader, seen] of lengthsSeen) {
       if (seen > 0) graph.add(writers[seen - 1]!, reader, wr);

@@ -11,19 +11,25 @@ export interface Configuration {
   /** The indexes of operations with a known outcome that were called but aren't placed yet. */
   readonly open: readonly number[];
   readonly used: Used;
-  /** The kind of unknown operation that led here from `from`, as long as no other operation has needed it. */
+  /**
+   * Set if the last step placed an unknown operation that no other operation has needed yet. `kind` is that operation's
+   * kind (linearization-unknowns.ts), and `from` is the configuration before the step.
+   */
   readonly via: { readonly from: Configuration; readonly kind: number } | null;
   /** Whether a configuration that was found later covers this one. */
   isCovered: boolean;
 }
 
-/** `canonical` has already normalized all times up to `nowNs`. */
+/**
+ * Whether state `a` can explain everything that state `b` can. The search must already have normalized their times up
+ * to `nowNs`.
+ */
 export function coversState(a: KeyState, b: KeyState, nowNs: number): boolean {
   if (a.floor > b.floor) return false;
   // A value that may already have expired covers a missing key.
   if (b.value === null) return a.value === null || a.earliestNs <= nowNs;
   if (a.value !== b.value || a.earliestNs > b.earliestNs || a.latestNs < b.latestNs) return false;
-  // Only a value with a TTL can be persisted.
+  // PERSIST replies differently for values with and without a TTL, so neither covers the other.
   if ((a.earliestNs === Infinity) !== (b.earliestNs === Infinity)) return false;
   return a.version === b.version || (a.version === null && a.floor < (b.version as number));
 }

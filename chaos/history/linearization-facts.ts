@@ -20,21 +20,22 @@ export class KeyFacts {
   readonly ops: readonly HistoryLine[];
   /** For each operation, the operation on the same connection that must take effect before it, or -1. */
   readonly before: Int32Array;
-  /** 1 for operations with a known outcome that don't write. */
+  /** For each operation, 1 if its outcome is known and it didn't write. */
   readonly observes: Uint8Array;
   /**
-   * 1 for successful writes that are interchangeable while their value is junk, so they can be placed in return order.
+   * For each operation, 1 if it is a successful, unconditional write with no TTL, version or connection order. Once
+   * their values are junk, such writes are interchangeable, so they can be placed in the order of their returns.
    */
   readonly isPlain: Uint8Array;
   /** Whether the key is a counter. Its values can recur, so none of them is junk. */
   readonly counts: boolean;
   /**
-   * Whether the key is a counter and no operation could distinguish one number from another, or a version without its
-   * number.
+   * Whether the key is a counter whose only operations are `get`, `put`, `incr`, `del` and evictions. The search then
+   * only has to reach the numbers that the replies show.
    */
   readonly onlyCounts: boolean;
   readonly expires: boolean;
-  /** For each operation, the highest version floor at which it is still possible. */
+  /** Each operation's cap. The operation can't be placed once the key's highest known version (`floor`) exceeds it. */
   private readonly caps: Float64Array;
   /** For each operation, the lowest cap among it and all later calls. */
   private readonly capsFrom: Float64Array;
@@ -83,7 +84,7 @@ export class KeyFacts {
     return i < this.called;
   }
 
-  /** At this point, the operation is placed in every configuration. */
+  /** Called when operation `i` returns. By then, it is placed in every configuration. */
   onReturn(i: number): void {
     const value = valueMentioned(this.ops[i] as HistoryLine);
     if (value !== null) add(this.mentions, value, -1);
@@ -100,7 +101,7 @@ export class KeyFacts {
     return false;
   }
 
-  /** Whether the value would be lost permanently even though successful reads of it are still to come. */
+  /** Whether the step from `from` to `to` would permanently lose a value that successful reads have yet to return. */
   leavesReaders(from: KeyState, to: KeyState, open: readonly number[]): boolean {
     const { value } = from;
     if (this.counts || value === null || value === to.value || this.writers.get(value) !== 1) return false;
@@ -162,8 +163,8 @@ function writes(op: HistoryLine): boolean {
 }
 
 /**
- * A write's reported version must be greater than the floor before it. For any other operation, the floor may equal the
- * reported version.
+ * Returns the highest `floor` that the key may have just before the operation. For a write, that is one less than the
+ * version in its reply. For any other operation, it is that version itself.
  */
 function capOf(op: HistoryLine): number {
   if (op.status !== 'ok') return Infinity;

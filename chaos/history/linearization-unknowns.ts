@@ -1,8 +1,8 @@
 /**
  * A pool of operations with unknown outcomes. Each may be used at most once, at any time after its call. Operations
- * that have the same effect from now on form a kind, and only the number of uses per kind matters. Kinds merge over
- * time: when a value has no readers left, when a TTL has elapsed, or when a call is so old that nothing that expires
- * can be older.
+ * that have the same effect from now on form a kind, and only the number of uses per kind matters. Two kinds merge when
+ * their difference stops mattering: their values have no readers left, their TTLs have elapsed, or both were called
+ * before every remaining expiry deadline.
  *
  * A configuration records its uses as a sparse list sorted by kind: [kind, count, kind, count, ...].
  */
@@ -91,7 +91,7 @@ export class UnknownKinds {
     }
   }
 
-  /** Whether an operation in the pool could find a value that calls after `latestNs` can't find. */
+  /** Whether an operation in the pool was called early enough to find a value that expired by `latestNs`. */
   mayFind(latestNs: number): boolean {
     for (const { line } of this.kinds.values())
       if (needsPresence(line) && line.call_ns <= latestNs) return true;

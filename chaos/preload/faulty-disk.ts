@@ -145,7 +145,7 @@ export class FaultyDisk {
     this.noteBatch(store, isSynced);
   }
 
-  /** A store has one batch in flight at a time (S1), which is appended to its newest log. */
+  /** A store has one batch in flight at a time (S1 in docs/internals/spec.md), and appends it to its newest log. */
   private noteBatch(store: string, isSynced: boolean): void {
     const log = logsOfStore(store).at(-1);
     if (log === undefined) return;

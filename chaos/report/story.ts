@@ -47,9 +47,9 @@ export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: 
 }
 
 /**
- * The groups that a write to a slot may have needed during the span: the slot's shards and, during a hand-over of the
- * slot, both shards and the meta group. It uses the samples from the last one before the span to the first one after
- * it.
+ * Returns the groups that a write to a slot may have needed during the span. This is normally just the slot's shard.
+ * During a hand-over of the slot, it is the source, the target and the meta group. The samples just before and after
+ * the span count too.
  */
 export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
   const seen = samples.filter(({ cluster }) => cluster !== null);

@@ -168,7 +168,7 @@ export class OutsideFaults {
     return this.stage.cluster.ask('manage', { ...request, dryRun: false, forwarded: false });
   }
 
-  /** Returns false on timeout. */
+  /** Waits for a condition on the cluster's state. Returns false on timeout. */
   private async until(
     isTrue: (seen: ClusterResponse) => boolean | Promise<boolean>,
     withinMs: number,

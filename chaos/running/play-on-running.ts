@@ -306,8 +306,8 @@ class RunOnRunning {
   }
 
   /**
-   * Returns the outdated state that persists after a while. It waits for a rebalance after a drain, which may start
-   * late.
+   * Waits for the nodes to discard their outdated state, and describes what remains at the timeout. A running plan
+   * extends the timeout, because the rebalance after a drain may start late.
    */
   private async zombies(): Promise<string[]> {
     for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(POLL_MS)) {

@@ -27,7 +27,7 @@ export const BRANCHES: readonly Branch[] = Array.from({ length: 6 }, (_, branch)
 /** One atomic read of a branch. */
 export interface Audit {
   readonly name: string;
-  /** Null for an account that is missing. */
+  /** Each account's balance, or null if the account is missing. */
   readonly balances: readonly (number | null)[];
   /** The coins in all purses, or null if the audit didn't read them. */
   readonly coins: readonly string[] | null;

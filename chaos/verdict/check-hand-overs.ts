@@ -9,8 +9,7 @@ import type { PlanSpan } from '../report/story.js';
 import type { Check } from './check.js';
 
 /**
- * The harness aborts some plans itself, so if a run has only this many hand-overs, all of them may be aborted by
- * chance.
+ * The harness aborts some plans itself. In a run with at most this many hand-overs, it may abort all of them by chance.
  */
 const ABORTED_MAX = 5;
 

@@ -16,7 +16,7 @@ export type QueueKind = (typeof QUEUE_KINDS)[number];
 export interface Push {
   readonly status: HistoryStatus;
   readonly callNs: number;
-  /** Infinity unless it was acknowledged. */
+  /** When the push was acknowledged, or Infinity if it wasn't. */
   readonly returnNs: number;
 }
 

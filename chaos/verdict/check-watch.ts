@@ -1,7 +1,7 @@
 /**
  * Checks that a watch reports each acknowledged write once. Writes must arrive in order for each shard, and for each
- * key that moves between shards. A gap is only allowed with a `resync` of the write's shard, or of a shard that took
- * over the key before the watch reported that key again.
+ * key that moves between shards. A write may be missing only if the watch reported a `resync` that covers it. The
+ * `resync` must come from the write's shard, or from a shard that took over the key before the key's next event.
  */
 import type { WatchedChange, WatchedWrite, WatchFindings } from '../clients/key-watcher.js';
 import type { Span } from '../report/outages.js';

@@ -69,7 +69,7 @@ export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
 ];
 
-/** The clocks of other machines may differ, and the user may be changing them. */
+/** Keys in an existing cluster may expire a second early, because its machines' clocks may differ or be changed. */
 const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
 
 /** The checks that are possible against an existing cluster. */

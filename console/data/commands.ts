@@ -54,7 +54,7 @@ function unescapeBytes(text: string): number[] {
 const ITEMS_SHOWN_MAX = 1000;
 const STRING_BYTES_SHOWN_MAX = 16 * 1024;
 const REPLY_CHARACTERS_SHOWN_MAX = 256 * 1024;
-/** What an item's label and line break count toward that limit. */
+/** The characters that each item's label and line break count toward `REPLY_CHARACTERS_SHOWN_MAX`. */
 const ITEM_CHARACTERS = 16;
 
 /** The characters that a reply may still use. All of its nested collections share them. */

@@ -43,7 +43,7 @@ export type NodeRates = Pick<Rates, 'requestsPerSecond' | 'hitRatio' | 'p99Ms' |
 
 export interface Sample extends Rates {
   readonly atMs: number;
-  /** Empty in large clusters. */
+  /** The same sample for each node. Empty in large clusters. */
   readonly nodes: readonly (NodeRates & { readonly id: number })[];
 }
 

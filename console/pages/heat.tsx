@@ -76,7 +76,8 @@ function HeatMap({ load, kind, spanMs }: { load: SlotLoad; kind: Kind; spanMs: n
     const context = canvas.current?.getContext('2d');
     if (!context) return;
     const image = context.createImageData(columns, rows);
-    // The square root spreads out low rates. Otherwise a single hot key would make them all look the same.
+    // The square root spreads out low rates. Otherwise, next to a single hot key, all low rates would get the same
+    // color.
     for (let at = 0; at < columns * rows; at++)
       image.data.set(
         colorAt(ramp, Math.sqrt((rates[at % columns]?.[Math.floor(at / columns)] ?? 0) / highest)),

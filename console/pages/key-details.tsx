@@ -174,7 +174,7 @@ function Actions({
 }: {
   encodedKey: string;
   name: string;
-  /** Null for a collection. */
+  /** The key's value, or null if the key holds a collection. */
   value: Value | null;
   etag: string;
   onChange: () => void;

@@ -16,8 +16,8 @@ interface Row extends NodeInfo {
   readonly load: NodeLoad | undefined;
   readonly isCoordinator: boolean;
   /**
-   * `down`: the coordinator has lost contact with the node. `unreachable`: the node didn't respond to the console's
-   * node.
+   * The node's health. `down` means that the coordinator has lost contact with it. `unreachable` means that it didn't
+   * respond to the node that serves the console.
    */
   readonly condition: string;
   readonly tone: Tone;

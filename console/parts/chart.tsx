@@ -13,7 +13,7 @@ const HEIGHT = 170;
 export interface Line {
   readonly label: string;
   readonly color: string;
-  /** Null leaves a gap in the line. */
+  /** Returns the line's value in a sample, or null to leave a gap. */
   readonly value: (sample: Sample) => number | null;
   readonly isFilled?: boolean;
   readonly isDashed?: boolean;

@@ -8,7 +8,7 @@ data: /var/lib/quorate
 grpc: 10.0.0.1:7600
 # The other machines.
 join: [10.0.0.2:7600, 10.0.0.3:7600]
-# One process for each CPU core. Each process has its own ports too, from 17600.
+# One process for each CPU core. Each process also has its own ports, starting at 17600.
 processes: auto
 # label: zone=a
 

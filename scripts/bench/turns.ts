@@ -56,7 +56,7 @@ const IDLE_SETTLE_MS = 8000;
 /** Shorter intervals are too imprecise, because the OS counts CPU time in 10 ms ticks. */
 const IDLE_SECONDS_MIN = 10;
 const REELECTION_MS_MAX = 30_000;
-/** Longer than all of a round's baseline intervals and transfers combined. */
+/** How long the background load runs. It outlasts all of a round's leader transfers and baseline intervals. */
 const TRANSFER_LOAD_SECONDS = 14;
 const FAILOVER_MS_MAX = 240_000;
 const NODES = 3;
@@ -378,15 +378,15 @@ async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Prom
 }
 
 /**
- * The clients connect as the `default` user. Only its last key pattern matches their keys, and they never reach its
- * quotas.
+ * Measures the cost of ACL checks. The clients connect as the `default` user, whose last key pattern is the only one
+ * that matches their keys. The user's quotas are too high to be reached.
  */
 function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
   const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
   return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, folder);
 }
 
-/** Runs this `quorate` command against the cluster, then measures like `spread`. */
+/** Runs a `quorate` command against a new cluster, and then measures the rows with `measureSpread`. */
 async function turnAfter(
   args: readonly string[],
   round: Round,
@@ -473,7 +473,7 @@ async function driveClusterRow(
   const { pids } = cluster;
   const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
-  // If leadership moves during the run, the previous leader forwards the commands.
+  // Use the forwarding port, so that commands still succeed if leadership moves during the run.
   const spread: RespTarget = {
     addresses: addressesOf(cluster.forwardPorts.slice(0, 1)),
     slotMap: true,

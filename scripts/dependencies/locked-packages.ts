@@ -57,7 +57,7 @@ function shippedFolders({ packages }: LockFile): Set<string> {
     const peers = Object.keys(peerDependencies ?? {});
     const names = [
       ...Object.keys({ ...dependencies, ...optionalDependencies }),
-      // npm doesn't install optional peers, but the image includes the project's own.
+      // npm doesn't install optional peer dependencies, but the container image includes those of the project itself.
       ...(folder === ''
         ? [...peers, ...BUNDLED_PACKAGES]
         : peers.filter((name) => peerDependenciesMeta?.[name]?.optional !== true)),

@@ -62,7 +62,7 @@ const SCALARS: Readonly<Record<string, { type: string; zero: string; wire: numbe
 /** The pieces of code for one field. In them, `m` is the message, `r` the reader and `w` the writer. */
 interface FieldCode {
   type: string;
-  /** `undefined` for a field that is optional or required. */
+  /** The field's initial value. It is `undefined` if the field has no default, because it is optional or required. */
   zero: string;
   read: string;
   write: string;
@@ -393,7 +393,7 @@ function listCode(type: string, schema: string, read: string, write: string): Fi
   return { type: `readonly ${type}[]`, zero: '[]', read, write, schema: `pb.listSchema(${schema})` };
 }
 
-/** The path and the messages of each method, except `@streamed` messages. */
+/** Generates a service's table, with each method's path and message codecs. `@streamed` messages get no codec. */
 function serviceCode(service: Service): string[] {
   const rows = service.methodsArray.flatMap((method) => {
     const [request, response] = [method.resolvedRequestType, method.resolvedResponseType] as [Type, Type];

@@ -77,7 +77,7 @@ function measureInstalledBytes(): number {
 }
 
 function testArchives(): void {
-  // Some recipes need BullMQ or Jest, and would be skipped without them.
+  // Some tests of the docs' examples need BullMQ or Jest, and would be skipped without them.
   if (!existsSync('test/libraries/node_modules'))
     run('npm', ['ci', '--prefix', 'test/libraries', '--ignore-scripts', '--no-audit', '--no-fund']);
   run(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', ...ARCHIVE_TESTS], {

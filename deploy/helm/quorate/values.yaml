@@ -47,7 +47,7 @@ auth:
 # Node settings by name, such as { logLevel: debug, memory.max: 1gb }. See docs/reference/settings.md.
 settings: {}
 
-# A node uses about one core, and by default keeps up to half of its memory limit in data.
+# A node uses about one core, and by default uses up to half of its memory limit for data.
 resources:
   requests: { cpu: '1', memory: 2Gi }
   limits: { memory: 2Gi }
@@ -66,7 +66,7 @@ spread:
   zones: preferred
 
 # How long a terminating pod keeps serving while a shard would lose its quorum without it.
-# Otherwise, a pod exits within seconds.
+# A pod that no quorum depends on exits within seconds.
 shutdownTimeoutSeconds: 3600
 # How long a node can take to load its data before Kubernetes restarts it.
 startupTimeoutSeconds: 900
@@ -120,13 +120,13 @@ jobResources:
   requests: { cpu: 100m, memory: 128Mi }
   limits: { memory: 256Mi }
 
-# These apply to all pods, including those of Jobs. Where the platform assigns user IDs, set the three IDs to null.
+# These apply to all pods, including those of Jobs. If your platform assigns user IDs, set the three IDs to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
   runAsGroup: 1000
   fsGroup: 1000
-  # Otherwise, Kubernetes makes every file readable by the group on every start, including the cluster secret.
+  # Without this, every start would make all files readable by the group, including the cluster secret.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 nodeSelector: {}

@@ -26,7 +26,10 @@ export interface Fill {
 const SHARDS = 16;
 const SMALL_KEYS = 100_000;
 const MEMORY_KEYS = 1_000_000;
-/** The length of both the warm-up and the measurement on the small cluster. A short fill uses less time. */
+/**
+ * The length of the warm-up, and of the baseline measurement on a cluster that has few keys. It is shorter for a fill
+ * with few keys.
+ */
 const SMALL_SECONDS_MAX = 8;
 const LONG_STALL_MS = 10;
 const STEP_MS_MAX = 1_800_000;

@@ -20,7 +20,7 @@ interface Workload {
   readonly keys: 'zipfian' | 'latest' | 'uniform';
 }
 
-/** `writes` and `reads` are the standard benchmark loads, for systems that only this generator supports. */
+/** YCSB's six workloads, plus the usual `writes` and `reads` loads for systems that no other generator supports. */
 export const WORKLOADS = {
   'ycsb-a': { usual: 'read', other: 'update', otherPercent: 50, keys: 'zipfian' },
   'ycsb-b': { usual: 'read', other: 'update', otherPercent: 5, keys: 'zipfian' },

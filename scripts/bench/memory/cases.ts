@@ -6,11 +6,15 @@ export type Case = (typeof CASES)[number];
 export const KEY_BYTES = 16;
 export const VALUE_BYTES = 32;
 /**
- * Overhead per key in bytes, as reported by the OS (`resident`) and as counted by the table (for a Map, by the heap).
+ * Overhead per key in bytes, as reported by the OS. The `counted` fields are the table's own count (for a Map, the heap
+ * size). `fresh` means right after the keys were written.
  */
 export interface MemoryFigures {
   readonly freshBytes: number;
-  /** The overhead after as many overwrites as there are keys, deleting a fifth of the keys, and table maintenance. */
+  /**
+   * The overhead after use: as many overwrites as there are keys, then the deletion of a fifth of the keys, and then
+   * table maintenance.
+   */
   readonly usedBytes: number;
   /** Like `usedBytes`, but before table maintenance. */
   readonly busyBytes: number;

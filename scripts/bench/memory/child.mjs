@@ -94,8 +94,8 @@ function measureSpeed(store) {
 }
 
 /**
- * Runs one operation at a time and reports the slow ones by index. An index does the same work in every run, so runs
- * can be compared. Steps that include a garbage collection are reported separately.
+ * Runs one operation (a step) at a time, and reports the indexes of the slow steps. The step with a given index does
+ * the same work in every run, so runs can be compared. Steps that include a garbage collection are reported separately.
  */
 async function measureSteps() {
   const tables = new Tables();

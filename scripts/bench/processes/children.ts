@@ -117,7 +117,7 @@ export class Children {
     return this.closed;
   }
 
-  /** Like `endAll`, but kills the processes immediately. */
+  /** Like `stopAll`, but kills the processes immediately. */
   killAll(): void {
     this.closed = true;
     for (const child of this.alive) child.process.kill('SIGKILL');

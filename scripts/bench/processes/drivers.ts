@@ -21,9 +21,9 @@ import { planCount } from '../results/statistics.js';
 
 /** A row with a higher error rate is meaningless. */
 const ERROR_SHARE_MAX = 0.01;
-/** A million writes take a long time, regardless of `--seconds`. */
+/** The timeout for an SDK case. Its million writes take a long time, regardless of `--seconds`. */
 const SDK_CASE_MS_MAX = 180_000;
-/** The initial number of operations per command in flight, used to size the warm-up. */
+/** A short first run estimates the rate. Its operation count is this multiple of the number of commands in flight. */
 const INITIAL_COUNT_PER_IN_FLIGHT = 20;
 
 /** A sample, and the number of reads served between the two readings of the servers' counters. */

@@ -11,7 +11,7 @@ function cell(figures: Figures, name: string): string {
   return value === undefined ? '-' : decimals(value);
 }
 
-/** Compares 16 shards and one shard with the floor. */
+/** Compares 16 shards and one shard with the floor, which is a minimal replicated server (systems/floor-node.mjs). */
 export function floorTables(figures: Figures): string {
   const cells = (...names: string[]): string[] => names.map((name) => cell(figures, name));
   const loads = Object.entries(FLOOR_LOADS);

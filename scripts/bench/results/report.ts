@@ -27,7 +27,10 @@ export function peerOf(row: Row): string | null {
   }
 }
 
-/** Returns the floor's row with the same load, if all of this row's clients connect to one of three nodes. */
+/**
+ * Returns the row with the same load on the floor (systems/floor-node.mjs). Only closed-loop rows whose clients all
+ * connect to one node of a three-node cluster have such a row.
+ */
 function floorOf(row: Row): string | null {
   if (row.system !== 'node' && row.system !== 'leader') return null;
   const id = row.id.replace(row.system, 'floor');

@@ -10,7 +10,7 @@ export interface Stretch {
   readonly p99Ms: number;
   /** The p99 as a multiple of the preceding quiet interval's p99. */
   readonly besideQuiet: number;
-  /** The same two values for writes only. */
+  /** Like `p99Ms` and `besideQuiet`, but for writes only. */
   readonly writesP99Ms: number;
   readonly writesBesideQuiet: number;
   /** The highest latency of any command, measured from its scheduled time. */

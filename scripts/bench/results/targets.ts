@@ -1,6 +1,6 @@
 /**
- * The performance targets, and the results that are checked against them. Most are ratios to the floor
- * (systems/floor-node.mjs). Pure.
+ * The performance targets, and the results that are checked against them. Most are ratios to the floor, which is a
+ * minimal replicated server (systems/floor-node.mjs). Pure.
  */
 import { perOperationUs } from './report.js';
 import { ROWS, type Row } from './rows.js';
@@ -8,8 +8,8 @@ import type { Results, Sample } from './samples.js';
 import { median, ratioOf } from './statistics.js';
 
 /**
- * Results by name. A row has `ROW` (its rate), `ROW.p50`, `ROW.p99` and `ROW.cpu`. `FIGURE/SYSTEM` is the median
- * per-round ratio to the same result of that system. The `fill` suite defines its own names.
+ * Results by name. A benchmark row has `ROW` (its rate), `ROW.p50`, `ROW.p99` and `ROW.cpu`. Appending `/SYSTEM` to
+ * such a name gives the median per-round ratio to that system's result. The `fill` suite defines its own names.
  */
 export type Figures = Readonly<Record<string, number>>;
 

@@ -22,7 +22,10 @@ type Work = typeof USUAL;
 /** These limits reduce the number of keys and of commands in flight when values are large. */
 const DATA_BYTES_MAX = 64 * KIB * KIB;
 const IN_FLIGHT_BYTES_MAX = 6 * KIB * KIB;
-/** A new node compiles its code during its first commands. On a quiet machine, one run reaches this command count. */
+/**
+ * A new node compiles its code during its first commands. The warm-up repeats runs of `seconds` until it has sent
+ * `commands` commands. On a quiet machine, one run is enough.
+ */
 const WARM_UP = { commands: 150_000, seconds: 2.5, runsMax: 3 };
 const FILL_BYTES = 64 * KIB;
 const FILL_CONNECTIONS = 4;
@@ -102,7 +105,7 @@ function withNodes<T>(
   });
 }
 
-/** Uses only keys that every curve has. */
+/** Warms up the nodes. It uses the smallest key count of any measurement, so that it adds no extra keys. */
 async function warmUp(context: BenchContext, nodes: RunningQuorate): Promise<void> {
   const work = { ...USUAL, keys: Math.min(...SIZES.keys) };
   let commands = 0;

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- compare`: compares Quorate with the floor, etcd and Redis on this machine. Systems run one at a
- * time, once per round, in rotating order. The output shows medians across rounds and ratios within rounds.
- * docs/reference/benchmarks.md describes the method.
+ * `npm run bench -- compare`: compares Quorate with etcd, Redis and the floor (a minimal replicated server) on this
+ * machine. Systems run one at a time, once per round, in rotating order. The output shows medians across rounds and
+ * ratios within rounds. docs/reference/benchmarks.md describes the method.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

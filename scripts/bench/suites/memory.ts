@@ -66,7 +66,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   return 0;
 }
 
-/** Prints a row, and returns the larger of its fresh and used figures. */
+/** Prints a row. Returns the overhead per key when freshly filled or after use, whichever is larger. */
 async function memoryRow(
   context: BenchContext,
   name: string,

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- targets`: compares Quorate with the floor in the rows that have a target. Each system is started
- * and warmed up once, and is idle while another is measured. So the two sides of a ratio are measured within seconds of
- * each other.
+ * `npm run bench -- targets`: compares Quorate with the floor (a minimal replicated server) in the rows that have a
+ * target. Each system is started and warmed up once, and is idle while another is measured. So the two sides of a ratio
+ * are measured within seconds of each other.
  */
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';

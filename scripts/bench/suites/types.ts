@@ -64,7 +64,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
 /** redis-benchmark replaces this placeholder with 12 random digits. */
 const RANDOM = '__rand_int__';
 const ELEMENT = `elem${RANDOM}`;
-/** Each group runs in this order, so that the pops find what was pushed. */
+/** The commands in each group run in order, so that the pops find what was pushed. */
 const RATE_GROUPS = [
   [`SET ${ELEMENT} ${ELEMENT}`],
   [`LPUSH list ${ELEMENT}`, 'LPOP list'],

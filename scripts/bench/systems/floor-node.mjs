@@ -1,12 +1,14 @@
 /**
- * A node of the floor: the least that a replicated write and a confirmed read cost in Node.js. It is a yardstick, not a store.
- * It has no elections, checksums, limits or recovery, and only one node may have clients.
+ * A node of the "floor": a minimal server that shows the lowest cost of a replicated write and a confirmed read in
+ * Node.js. It is only a baseline for benchmarks. It has no elections, checksums, limits or recovery, and only one node
+ * may have clients.
  *
- * A round sends one batch of SETs to both peers, and writes it to a preallocated file with O_DSYNC. The SETs are answered once
- * this node and one peer have written them. GETs are answered after one round trip to a peer, so they can overtake SETs.
+ * In each round, the node sends one batch of SETs to both peers, and writes it to a preallocated file with O_DSYNC. It
+ * replies to the SETs once it and one peer have written them. It replies to GETs after one round trip to a peer, so
+ * GETs can overtake SETs.
  *
- * The targets are ratios to this program, so a change of its costs changes all of them. It is JavaScript so that it runs
- * without a loader.
+ * The performance targets are ratios to this program's results, so making it faster or slower changes every target. It
+ * is JavaScript so that it runs without a loader.
  *
  *   node floor-node.mjs FILE CLIENT_PORT PEER_PORT [PEER_PORTS_OF_RUNNING_NODES...]
  */

@@ -10,7 +10,7 @@ import { inFolder, type BenchContext, type RunningSystem } from '../bench-contex
 import { until, type Child } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
-  /** Each node's forwarding listener, and its redirecting listener if the build has one. */
+  /** Each node's RESP port that forwards commands, and its RESP port that replies with MOVED, if the build has one. */
   readonly forwardPorts: readonly number[];
   readonly movedPorts: readonly number[];
   readonly grpcPorts: readonly number[];

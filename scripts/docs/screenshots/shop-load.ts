@@ -11,7 +11,7 @@ const SESSIONS = 6_000;
 const CLIENT_NAMES = ['storefront', 'checkout', 'search', 'recommendations'];
 
 const below = (limit: number): number => Math.floor(Math.random() * limit);
-/** Low numbers are far more likely. */
+/** Returns a random number below `limit`. Low numbers are far more likely. */
 const popular = (limit: number): number => Math.floor(limit ** Math.random());
 
 function product(id: number): string {

@@ -7,8 +7,9 @@ because it can't distinguish a scale-down from a restart.
 {{- $remaining := include "quorate.podHosts" (dict "root" . "count" .Values.nodes "suffix" "") }}
 
 {{- /*
-An upgrade that is known to remove no pod skips the drain, so that it can repair a cluster that is down. A rollback runs
-the hooks that were stored with its target revision, which can't know how many pods there will be by then.
+An upgrade that is known to remove no pod skips the drain, so that it can repair a cluster that is down. A rollback
+always drains. It runs the hooks that were stored with its target revision, and those were rendered before the current
+number of pods was known.
 */}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $drainEvents := "pre-upgrade,pre-rollback" }}
@@ -17,10 +18,10 @@ the hooks that were stored with its target revision, which can't know how many p
 {{- $flags := list "--all-except" $remaining "--yes" "--timeout" "60m" }}
 {{- $drain := dict "name" "drain" "args" (concat (list "node" "drain" "--undrain") $flags) }}
 {{- $remove := dict "name" "remove" "args" (concat (list "node" "remove") $flags) }}
-{{- /* The surplus pods may be the only members. Without asking them, the drain would conclude that there is no cluster. */}}
+{{- /* Connect to the surplus pods too. If they are the only members, the drain would otherwise find no cluster. */}}
 {{- $podCount := max .Values.nodes (dig "spec" "replicas" 0 $live) }}
 {{- $before := dict "name" "drain" "events" $drainEvents "steps" (list $drain) "podCount" $podCount }}
-{{- /* Here, the drain step puts nodes back into service after a scale-down that was abandoned. */}}
+{{- /* This Job repeats the drain step, whose --undrain puts nodes back into service after an abandoned scale-down. */}}
 {{- $after := dict "name" "remove" "events" "post-upgrade,post-rollback" "steps" (list $drain $remove) }}
 {{- range list $before $after }}
 ---

@@ -1,6 +1,6 @@
 {{- /*
-The nodes. A pod only ever joins, so a pod with an empty volume can't create a second cluster.
-From three nodes up, nothing in the pod template depends on their number, so scaling restarts no pod.
+The nodes. A pod can join a cluster but never creates one, so a pod with an empty volume can't start a second cluster.
+With three or more nodes, the pod template doesn't depend on the number of nodes, so scaling restarts no pod.
 */}}
 {{- $name := include "quorate.name" . }}
 {{- $seedCount := min .Values.nodes 3 }}
@@ -43,7 +43,7 @@ spec:
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
-          {{- /* Settings are variables, because a node stores its flags and would keep one that was removed here. */}}
+          {{- /* Settings are environment variables. A node stores its flags, so removing a flag here would have no effect. */}}
           args: [server]
           env:
             - name: POD_NAME
