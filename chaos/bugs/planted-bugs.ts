@@ -139,7 +139,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         to: `shard.probe = shard.returnedProbe = probe;
             this.hasNewProbes = true;
             if (shard.isAnnounced)
-                this.tell(shard, { probe });`,
+                this.addMessage(shard, { probe });`,
       },
     ],
     faults: ['partition', 'one-way'],
