@@ -44,3 +44,12 @@ it.each(['src', 'console', 'chaos', 'proto', 'deploy', 'examples'])('%s uses pla
   const sources = names.filter((name) => /\.(tsx?|mjs|proto|yml)$/.test(name));
   expect(checkFiles(sources.map((name) => `${directory}/${name}`))).toEqual([]);
 });
+
+it('a text that continues on the next line keeps the space between its words', () => {
+  const noSpace = /(?<!\\)[a-z.,;:)]['"`] \+$/;
+  expect("  'each request' +").toMatch(noSpace);
+  const lines = readdirSync('src', { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.ts'))
+    .flatMap((name) => readFileSync(`src/${name}`, 'utf8').split('\n'));
+  expect(lines.filter((line) => noSpace.test(line))).toEqual([]);
+});

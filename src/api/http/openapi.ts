@@ -7,8 +7,8 @@ import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
 import { replySchema } from './routes/call-route.js';
 
 const DESCRIPTION =
-  'Read and write keys, and administer a Quorate cluster. Any node serves the whole cluster. If the cluster has users, each request' +
-  'needs an Authorization header and the same permissions as the equivalent gRPC call. Unknown fields and parameters are rejected.' +
+  'Read and write keys, and administer a Quorate cluster. Any node serves the whole cluster. If the cluster has users, each request ' +
+  'needs an Authorization header and the same permissions as the equivalent gRPC call. Unknown fields and parameters are rejected. ' +
   'Later releases may add fields to responses. Every response has a Quorate-Correlation-Id header, which identifies the request in the logs of all nodes.';
 
 const KEY_PARAMETER = {

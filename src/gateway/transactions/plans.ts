@@ -82,7 +82,7 @@ const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
-  'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards.' +
+  'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards. ' +
   'Nothing was applied';
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 const WRONG_TYPE = Uint8Array.of(Tag.error, KvError.wrongType);

@@ -38,7 +38,7 @@ export const replySchema = () =>
     { type: oneOf('The type, as in RESP3.', REPLY_TYPES) },
     {
       value: text(
-        'A UTF-8 string, a status, or an error inside a collection. Numbers are decimal text, so that no parser' +
+        'A UTF-8 string, a status, or an error inside a collection. Numbers are decimal text, so that no parser ' +
           'rounds them. A double may also be `inf`, `-inf` or `nan`.',
       ),
       valueBase64: base64('Replaces `value` for a string that is not UTF-8.'),

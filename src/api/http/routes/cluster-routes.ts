@@ -92,8 +92,8 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       tag: 'Cluster',
       summary: "Follow the cluster's load and admin reads in one stream",
       description:
-        'The node repeats the requests listed in `follow` every two seconds, or less often in a large cluster. Whenever a' +
-        'response changes, it is sent as an event named after the request. If a request fails, the event data has an `error`.' +
+        'The node repeats the requests listed in `follow` every two seconds, or less often in a large cluster. Whenever a ' +
+        'response changes, it is sent as an event named after the request. If a request fails, the event data has an `error`. ' +
         'Each request needs its own permission and counts toward the quota. The stream closes when the login is no longer valid.',
       query: object(
         {

@@ -149,7 +149,7 @@ export function dataRoutes(): Route[] {
         path: `${ADMIN_PATH}restore`,
         summary: 'Restore a backup into a new cluster, or one prefix into a running cluster',
         description:
-          `The body is a tar archive of an unencrypted backup. ${STORED} Without \`into\`, the cluster must be empty, and it` +
+          `The body is a tar archive of an unencrypted backup. ${STORED} Without \`into\`, the cluster must be empty, and it ` +
           'rejects client requests until the restore finishes. To resume an interrupted restore, repeat the request.',
         query: object(
           {},
@@ -220,7 +220,7 @@ export function dataRoutes(): Route[] {
         path: `${ADMIN_PATH}import`,
         summary: 'Import keys from an export or an RDB file',
         description:
-          `${STORED} Without \`merge\` or \`replace\`, the cluster must be empty. Without \`merge\`, the cluster is read-only until` +
+          `${STORED} Without \`merge\` or \`replace\`, the cluster must be empty. Without \`merge\`, the cluster is read-only until ` +
           'the import finishes. If the import is interrupted, repeat the request.',
         query: object(
           {},

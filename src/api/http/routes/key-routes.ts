@@ -261,7 +261,7 @@ export const scanRoute = (): Route =>
     tag: 'Keys',
     summary: 'List keys by prefix',
     description:
-      "Repeat the request with each page's cursor until the cursor is null. Every key that exists for the whole scan" +
+      "Repeat the request with each page's cursor until the cursor is null. Every key that exists for the whole scan " +
       'is returned, in no particular order. A key may be returned twice if it moves to another shard during the scan. A page may be empty even if more pages follow.',
     query: object(
       {},
