@@ -74,7 +74,7 @@ export class ClusterLoss {
     });
   }
 
-  /** Whether the group has lost its majority for good, according to the newest membership that this node knows. */
+  /** Whether the group has lost its majority permanently, according to the newest membership that this node knows. */
   private isLost(group: GroupId): boolean {
     const { host, view } = this.deps;
     const known = membersOf(view.state, group);
