@@ -64,11 +64,13 @@ export function encodeInForm(
   if (value === undefined) throw invalidArgument(name, value, 'a value (use delete() to remove a key)');
   if (form === 'json') return coded('json', encodeJson(value, name), true);
   if (form === 'string') {
-    if (typeof value !== 'string') throw invalidArgument(name, value, "a string, because as is 'string'");
+    if (typeof value !== 'string')
+      throw invalidArgument(name, value, "a string, because the `as` option is 'string'");
     return coded('string', encodeValue(value), true);
   }
   if (form !== undefined) {
-    if (!isBytes(value)) throw invalidArgument(name, value, `a Uint8Array, because as is '${form}'`);
+    if (!isBytes(value))
+      throw invalidArgument(name, value, `a Uint8Array, because the \`as\` option is '${form}'`);
     return coded('bytes', new Uint8Array(value), true);
   }
   try {

@@ -169,7 +169,10 @@ class OptionalCalls {
 
   async nodes(): Promise<Node[]> {
     const call = this.admin.call('cluster', { forwarded: false });
-    const cluster = await this.orNote(call, "couldn't list the nodes, so none was asked about deletes");
+    const cluster = await this.orNote(
+      call,
+      "couldn't list the nodes, so their records of recent deletes weren't checked",
+    );
     return cluster === null ? [] : membersOf(cluster);
   }
 

@@ -224,7 +224,7 @@ export const CLUSTER_SETTINGS = {
     ...oneOf(['on', OFF]),
   },
   'shards.splitBytes': {
-    help: 'the size at which a shard should split; an alert fires at twice this size, or at 2.5 GiB',
+    help: 'the size at which a shard should split; an alert fires at twice this size or at 2.5 GiB, whichever is lower',
     fallback: '1gb',
     accepts: 'a size from 1mb to 2gb',
     read: (text) => {

@@ -145,7 +145,7 @@ export class Supervisor {
       logger.info('a surplus process left the cluster, and its directory was deleted', { process: number });
     } else {
       const next = `to have it join as a new node, delete its data in ${settings.data} and restart the server`;
-      logger.warn("a process's node was removed from the cluster", { process: number, next });
+      logger.warn("one of this server's nodes was removed from the cluster", { process: number, next });
     }
     if (isLeaving && number <= count && this.phase !== 'stopping') this.run(slot);
     else this.slots = this.slots.filter((other) => other !== slot);

@@ -218,7 +218,7 @@ export class BalancePolicy {
       const onward = others.map((move) => `${describeShard(move)} to node ${move.to}`).join(', ');
       const text =
         `moving the leader of ${describeShard(first)} from node ${first.from} to node ${first.to}: ` +
-        `${describeLevels(spread, first)}${onward && ` and passes on ${onward}`}`;
+        `${describeLevels(spread, first)}${onward && `; also moving the leader of ${onward}`}`;
       return { kind: 'leaders', moves, shard: first.group, text };
     }
     if (spread.leaderMoves(isInPlace).length > 0) return 'wait';

@@ -16,7 +16,7 @@ const HAS_WALK = 1 << FLAGS.length;
 export class HandOverState {
   /** Changes whenever the shard starts or stops serving some keys. It persists after the hand-over. */
   routeTag = FIRST_ROUTE_TAG;
-  /** While sealed, the shard serves neither the keys that are changing owners nor commands on all of its keys. */
+  /** While sealed, the shard rejects commands on the moving keys, and whole-shard commands such as FLUSHDB. */
   isSealed = false;
   /** The shard has received everything, so the attempt may commit. A prepared shard is also sealed. */
   isPrepared = false;
@@ -70,8 +70,8 @@ export class HandOverState {
   }
 
   /**
-   * Called when a database is emptied. Returns an undo function. If emptying the database breaks the attempt, the undo
-   * doesn't repair it.
+   * Called when a database is emptied. Returns an undo function. If this deletes keys that the hand-over has
+   * received, `isBroken` stays true even after an undo.
    */
   onCleared(database: number): () => void {
     const { keys } = this.strays;

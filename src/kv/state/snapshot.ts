@@ -220,30 +220,29 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.readHeader(reader);
     } else if (kind === CHUNK_COLD_COUNT) {
       this.coldItemCount = reader.u64();
-      refuseIf(reader.remaining !== 0, 'number of cold items of another length');
+      refuseIf(reader.remaining !== 0, 'the cold item count has the wrong length');
     } else if (kind === CHUNK_COLD_ITEMS) {
       this.readColdItems(reader, this.state);
     } else if (kind === CHUNK_READ_ONLY) {
       this.state.readOnly = readReadOnlyMode(reader);
-      refuseIf(reader.remaining !== 0, 'read-only mode of another length');
+      refuseIf(reader.remaining !== 0, 'the read-only flag has the wrong length');
     } else if (kind === CHUNK_OWNERSHIP) {
       this.state.ownership = readOwnership(reader);
       this.state.handOver.load(reader);
-      refuseIf(reader.remaining !== 0, 'ownership of another length');
+      refuseIf(reader.remaining !== 0, 'the ownership record has the wrong length');
     } else if (kind === CHUNK_LINKS) {
       this.state.links = new KeyLinks(readLinks(reader));
-      refuseIf(reader.remaining !== 0, 'links of another length');
+      refuseIf(reader.remaining !== 0, 'the links record has the wrong length');
     } else if (kind === CHUNK_TRANSACTION) {
       this.state.transactions.load(copyBytes(chunk, 1, chunk.length));
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
-      refuseIf(reader.remaining !== 0, 'work debt of another length');
+      refuseIf(reader.remaining !== 0, 'the work debt has the wrong length');
     } else if (kind === CHUNK_SCRIPT) {
       refuseIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
     } else if (kind === CHUNK_SESSIONS) {
-      refuseIf(this.state.databases.itemCount > 0, 'sessions behind items');
-      while (reader.remaining > 0)
-        refuseIf(!readSession(reader, this.state.sessions), 'a session that is none');
+      refuseIf(this.state.databases.itemCount > 0, 'sessions come after items');
+      while (reader.remaining > 0) refuseIf(!readSession(reader, this.state.sessions), 'invalid session');
     } else if (kind === CHUNK_KEPT) {
       while (reader.remaining > 0) refuseIf(!readKept(reader, this.state.sessions), 'invalid reply or pop');
     } else {
@@ -251,7 +250,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,
         `chunk of kind ${kind} after the first`,
       );
-      refuseIf(this.state.databases.coldItemCount > 0, 'items in memory behind cold ones');
+      refuseIf(this.state.databases.coldItemCount > 0, 'in-memory items come after cold items');
       this.selectDatabase(reader, kind, this.state);
       this.readRecords(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
@@ -309,7 +308,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsB = reader.u32();
     this.expected = expected;
     if (reader.remaining > 0) state.setRules(ShardRules.load(reader));
-    refuseIf(reader.remaining !== 0, 'header of another length');
+    refuseIf(reader.remaining !== 0, 'the header has the wrong length');
     this.state = state;
   }
 

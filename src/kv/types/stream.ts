@@ -279,7 +279,7 @@ export class Stream extends Collection {
     return read === null ? null : this.entriesAdded - read;
   }
 
-  /** Whether XDEL may have removed an entry that is at or after both `id` and the first entry. */
+  /** Whether XDEL may have removed an entry whose ID is at least max(`id`, the first entry's ID). */
   private hasGapsFrom(id: StreamId): boolean {
     const { maxDeletedId } = this;
     if (this.size === 0 || maxDeletedId.isZero) return false;

@@ -72,7 +72,8 @@ function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['sett
 
 const ROW = {
   isDefault: false,
-  accepts: 'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile',
+  accepts:
+    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile redeliver=true',
   help: 'a rule for the keys with this prefix',
 };
 

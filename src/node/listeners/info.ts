@@ -282,7 +282,7 @@ function outputLimits({ limits }: NodeSettings): string {
 }
 
 const ANSWER_MS_MAX = 200;
-/** Means that a shard has applied a hand-over that the node's map doesn't have, or the other way around. */
+/** Means that a shard and this node's map disagree about which keys the shard owns, because of a hand-over. */
 const IN_FLUX = 0;
 /** The delay before a survey is repeated because it overlapped a hand-over's commit. */
 const REPEAT_MS = 20;

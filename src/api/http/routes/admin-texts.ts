@@ -68,7 +68,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'manage.to': 'The node that gets the replica, or the shard that gets the slots.',
   'manage.at': "The new shard's first slot. Default: the slot that divides the shard evenly.",
   'manage.parts':
-    'The new shard gets one of this many equal parts, and `later` lists the remaining splits. Default: 2.',
+    'The number of equal parts to split the shard into. This call splits off one part, and `later` lists the remaining splits. Default: 2.',
   'manage.nodes':
     "The new shard's nodes, with the preferred leader first. By default, the cluster chooses them.",
   'manage.source': 'The adjacent shard that gives up all of its slots.',

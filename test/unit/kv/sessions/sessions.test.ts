@@ -255,12 +255,12 @@ describe('a snapshot', () => {
     const sessions = chunks[at] as Uint8Array;
     expect(() => loadedFrom(chunks.filter((_, i) => i !== at))).toThrow('sessions are not those');
     expect(() => loadedFrom(chunks.flatMap((chunk, i) => (i === at ? [chunk, chunk] : [chunk])))).toThrow(
-      'a session that is none',
+      'invalid session',
     );
     const changed = sessions.slice();
     changed[changed.length - 1] = (changed[changed.length - 1] as number) ^ 1;
     expect(() => loadedFrom(chunks.map((chunk, i) => (i === at ? changed : chunk)))).toThrow(RangeError);
-    expect(() => loadedFrom([...chunks, sessions])).toThrow('sessions behind items');
+    expect(() => loadedFrom([...chunks, sessions])).toThrow('sessions come after items');
   });
 });
 
