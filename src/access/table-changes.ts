@@ -77,7 +77,7 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
   if (words.join(' ').length > RULES_LENGTH_MAX || passwordWords.length > LIST_LENGTH_MAX) {
     return done(
       invalid(
-        `a change can have at most ${RULES_LENGTH_MAX} characters of rules and ${LIST_LENGTH_MAX} passwords`,
+        `the rules in one request can have at most ${RULES_LENGTH_MAX} characters and ${LIST_LENGTH_MAX} passwords`,
       ),
     );
   }

@@ -148,17 +148,18 @@ export function withUserRule(user: User, word: string, context: RuleContext): Us
 function changeBy(user: User, word: string, context: RuleContext): Partial<User> {
   const { table, isRedisName, hashes } = context;
   if (isPasswordWord(word)) return changePasswords(user, word, hashes.get(word));
-  if (word.startsWith('(')) return { selectors: including(user.selectors, selectorOf(word, isRedisName)) };
+  if (word.startsWith('('))
+    return { selectors: including(user.selectors, selectorOf(word, isRedisName), 'selectors') };
   const [, name = '', value = ''] = /^([a-z]+)=(.{1,256})$/.exec(word) ?? [];
   if (name === 'role') {
     if (rulesOfRole(table, value) === undefined) throw new RuleError('There is no such role');
-    return { roles: including(user.roles, value) };
+    return { roles: including(user.roles, value, 'roles') };
   }
   if (name === 'subject') {
     if (!value.includes('=')) throw new RuleError('Expected a certificate subject, such as CN=alice');
     const owner = table.users.find((other) => other.name !== user.name && other.subjects.includes(value));
     if (owner !== undefined) throw new RuleError(`User ${owner.name} already has this subject`);
-    return { subjects: including(user.subjects, value) };
+    return { subjects: including(user.subjects, value, 'certificate subjects') };
   }
   const quota = QUOTAS.get(name);
   if (quota === undefined) return { rules: withRule(user.rules, word, isRedisName) };
@@ -174,7 +175,7 @@ function changePasswords({ passwordHashes }: User, word: string, hash: string | 
     );
   }
   if (/^[>#]/.test(word))
-    return { acceptsAnyPassword: false, passwordHashes: including(passwordHashes, hash) };
+    return { acceptsAnyPassword: false, passwordHashes: including(passwordHashes, hash, 'passwords') };
   if (passwordHashes.includes(hash))
     return { passwordHashes: passwordHashes.filter((other) => other !== hash) };
   throw new RuleError('The password you are trying to remove from the user does not exist');
@@ -186,10 +187,10 @@ function selectorOf(text: string, isRedisName: IsRedisName): string {
   return words.reduce<readonly string[]>((rules, word) => withRule(rules, word, isRedisName), []).join(' ');
 }
 
-function including(list: readonly string[], item: string): readonly string[] {
+function including(list: readonly string[], item: string, what: string): readonly string[] {
   if (list.includes(item)) return list;
   if (list.length >= LIST_LENGTH_MAX)
-    throw new RuleError(`A user can have at most ${LIST_LENGTH_MAX} of these`);
+    throw new RuleError(`A user can have at most ${LIST_LENGTH_MAX} ${what}`);
   return [...list, item];
 }
 

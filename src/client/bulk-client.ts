@@ -609,7 +609,10 @@ export class BulkClient {
   ): Promise<number | null> {
     return this.transact(key, fields, steps.finish(), ({ applied, bytes, valueStart, valueEnd }) => {
       if (!applied)
-        throw new QuorateError('READ_ONLY', 'the cluster is no longer read-only, or has a different writer');
+        throw new QuorateError(
+          'READ_ONLY',
+          'the cluster was made writable, or another import or follow command has taken over',
+        );
       const results = new PipelineResponseReader().reset(copyBytes(bytes, valueStart, valueEnd));
       let number: number | null = null;
       while (results.nextResult()) {

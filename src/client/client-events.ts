@@ -54,7 +54,7 @@ const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => L
   disconnected: ({ reason }) => ['warn', `no node can be reached: ${reason}`],
   resync: ({ clusterId, previousClusterId }) => [
     'warn',
-    `cluster ${clusterId} has replaced ${previousClusterId}`,
+    `cluster ${clusterId} has replaced cluster ${previousClusterId}`,
   ],
   unavailable: ({ error }) => ['warn', error.message],
   available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} is responding again`],

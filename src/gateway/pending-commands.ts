@@ -504,7 +504,7 @@ export class CommandAnswers {
     const { table } = this.deps;
     const handle = table.handleOf(row);
     if (table.has(row, Mark.waitsForRoom))
-      this.fail(handle, 'SESSIONS_FULL', 'the shard has too many undelivered replies');
+      this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
   }
 

@@ -14,7 +14,8 @@ import type { RequestReader } from './internals.js';
 
 /** Each message starts with a one-byte compression flag and a four-byte length. */
 const PREFIX_BYTES = 5;
-const TOO_SLOW = 'the message arrived too slowly while other clients were waiting for its buffer memory';
+const TOO_SLOW =
+  'the client sent the message too slowly while the node was low on memory for incoming requests';
 
 export interface MessageReceiver {
   /** The value of the `grpc-encoding` header. */

@@ -142,7 +142,9 @@ export class Supervisor {
     const { number } = slot;
     if (isLeaving) {
       deleteFolder(number);
-      logger.info('a surplus process left the cluster, and its directory was deleted', { process: number });
+      logger.info('a process that is no longer needed left the cluster, and its directory was deleted', {
+        process: number,
+      });
     } else {
       const next = `to have it join as a new node, delete its data in ${settings.data} and restart the server`;
       logger.warn("one of this server's nodes was removed from the cluster", { process: number, next });

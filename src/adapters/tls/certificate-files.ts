@@ -81,7 +81,7 @@ function checkRoots(
   if (roots.length === 0) {
     problems.push(
       `${name} has no root certificate, and an intermediate CA alone isn't trusted; append the certificate of ` +
-        `"${oneLine(last.issuer)}" and any above it`,
+        `"${oneLine(last.issuer)}" and the rest of its chain, up to the root`,
     );
     return;
   }

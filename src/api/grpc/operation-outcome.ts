@@ -54,8 +54,14 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'READ_ONLY',
     message: 'the cluster is read-only; run quorate status to see why',
   },
-  [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the request exceeded its work budget' },
-  [KvError.tooMuchMemory]: { reason: 'TOO_LARGE', message: 'the request exceeded its memory budget' },
+  [KvError.tooMuchWork]: {
+    reason: 'TOO_LARGE',
+    message: 'the request exceeded its work budget; split it into smaller requests',
+  },
+  [KvError.tooMuchMemory]: {
+    reason: 'TOO_LARGE',
+    message: 'the request exceeded its memory budget; split it into smaller requests',
+  },
   [KvError.shardBusy]: {
     reason: 'OVERLOADED',
     message: 'the shard is busy with long scripts or transactions',
@@ -89,7 +95,8 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   // The reason isn't SESSIONS_FULL, because that would make the SDK resend the write without a session.
   [KvError.repliesFull]: {
     reason: 'OVERLOADED',
-    message: 'the shard cannot store any more replies; try again',
+    message:
+      "the shard's memory for the results of retryable writes is full; nothing was applied, so retry later",
   },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.severalShards]: {

@@ -147,7 +147,10 @@ class Server implements CacheServer, PipelineDeps {
       this.unary(guard, method, bytes, deadlineMs - waitedMs, answer, traceParent),
     );
     if (cancel === null)
-      answer(this.encoder.callFailure('OVERLOADED', 'too many large calls are waiting'), null);
+      answer(
+        this.encoder.callFailure('OVERLOADED', 'the node has too many large requests queued; retry later'),
+        null,
+      );
     return cancel ?? ignore;
   }
 

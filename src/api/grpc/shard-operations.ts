@@ -332,7 +332,9 @@ export class ShardOperation {
       const isForCopy = isPrivileged || fields.isBatch || stagingKey.length > 0 || this.isRangeRead;
       if (isForCopy) {
         const hint = new PlacementHint().add(routedBy).add(otherKey).text(database);
-        return invalid(`the keys of this kind of transaction must be in one shard. ${hint}`);
+        return invalid(
+          `the keys must be in one shard if a transaction sets is_batch or a bulk copy field, such as writer or range_length. ${hint}`,
+        );
       }
       if (this.steps.some(({ kind }) => comparesVersion(kind))) return VERSIONS_ACROSS_SHARDS;
       if (headerFlags !== 0) return SESSION_ACROSS_SHARDS;

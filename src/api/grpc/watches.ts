@@ -212,7 +212,7 @@ const RESPONSE_BYTES_FLUSH = 64 * 1024;
 const WATCH = { name: 'watch', categories: [] };
 const MAP_TOO_OLD: Refusal = {
   reason: 'UNAVAILABLE',
-  message: "the node's shard map is older than the watch position",
+  message: 'the watch position is from a newer shard map than this node has; retry shortly',
 };
 const NO_FILTER = invalid('a watch needs a prefix or a key; use an empty prefix to watch all keys');
 const FILTER_TOO_LARGE: Refusal = {

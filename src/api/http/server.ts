@@ -204,7 +204,12 @@ function readBody(request: HttpRequest, bytesMax: number, limit: string): Promis
       if (body === 'TOO_LARGE')
         reject(new QuorateError(body, `the body is larger than ${bytesMax} bytes (${limit})`));
       else if (body === 'OVERLOADED')
-        reject(new QuorateError(body, 'the body arrived too slowly while other requests were waiting'));
+        reject(
+          new QuorateError(
+            body,
+            'the client sent the body too slowly while the node was low on memory for incoming requests',
+          ),
+        );
       else resolve(body);
     }),
   );

@@ -23,7 +23,7 @@ import { Parsed, RespParser, type ParserLimits } from './parser.js';
 import type { UnwrittenPops } from './unwritten-pops.js';
 
 const TOO_SLOW =
-  'ERR the command arrived too slowly while other clients were waiting for the memory that it was using';
+  'ERR the client sent the command too slowly while the node was low on memory for incoming requests';
 const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this length.';
 
 /** What a connection needs from its server. */

@@ -98,7 +98,7 @@ export class LinkPool {
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= SILENT_MS_MAX) {
         link.isSuspect = true;
       } else if (link.isSuspect && link.sentCount === 0) {
-        link.lose('silent for too long'); // with nothing in flight, no response could show that it has recovered
+        link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }
       if (link.sentCount === 0 && !wanted.has(link.address)) {
         link.close();

@@ -122,7 +122,8 @@ export function createElection(deps: ClientDeps, given: Key, options?: ElectionO
 
 function leaderIn({ value, version }: { readonly value: Uint8Array; readonly version: number }): Leader {
   const holder = holderOf(value);
-  if (holder === null) throw new QuorateError('WRONG_TYPE', "the key holds a value that isn't an election");
+  if (holder === null)
+    throw new QuorateError('WRONG_TYPE', 'the key holds a value that was not written by an election');
   // The token is the version of the leader's first write, so that write can't contain it. Until the first renewal adds
   // the token to the value, it is the key's version.
   return { name: holder.name, token: holder.token || version };

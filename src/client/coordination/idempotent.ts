@@ -126,10 +126,10 @@ async function keep(
       compareAndSetCall(key, 0, value, { ttl: ttlMs }),
     );
     if (applied) return;
-    cause = new Error('its lease was lost, and another caller has taken it');
+    cause = new Error("this caller's lease was lost, and another caller has taken the key");
   } catch (error) {
     cause = error;
   }
-  const message = `the function has run, but its result may not be stored, so it may run again: ${messageOf(cause)}`;
+  const message = `the function has run, but may run again because its result might not have been stored: ${messageOf(cause)}`;
   throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
 }

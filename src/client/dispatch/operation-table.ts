@@ -392,7 +392,7 @@ export function checkFitsMessage(bytes: number): void {
   if (bytes <= OPERATION_BYTES_MAX) return;
   throw new QuorateError(
     'TOO_LARGE',
-    `the key and value have ${bytes} bytes, but a request can hold at most ${OPERATION_BYTES_MAX}`,
+    `the key and value have ${bytes} bytes, but a request can hold at most ${OPERATION_BYTES_MAX} bytes`,
   );
 }
 
@@ -413,7 +413,7 @@ export function checkRoomForBatch(table: OperationTable, limits: PendingLimits):
 function overloaded(count: number, bytes: number): QuorateError {
   return new QuorateError(
     'OVERLOADED',
-    `the client has too many pending operations (${count}, with ${bytes} bytes); retry later, or raise pendingCountMax or pendingBytesMax`,
+    `the client has too many pending operations (${count}, totaling ${bytes} bytes); retry later, or raise pendingCountMax or pendingBytesMax`,
     { pendingCount: count, pendingBytes: bytes },
   );
 }

@@ -464,7 +464,7 @@ class LoaderBreaker {
   /** Throws UNAVAILABLE while the breaker is open. */
   check(nowMs: MonoMs): void {
     if (nowMs >= this.pausedUntil) return;
-    const message = `the loader is not called because the last ${this.failures} loads failed: ${messageOf(this.lastError)}`;
+    const message = `the loader was not called because the last ${this.failures} loads failed: ${messageOf(this.lastError)}`;
     const details = { breaker: 'loader', retryAfterMs: Math.ceil(this.pausedUntil - nowMs) };
     throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
   }

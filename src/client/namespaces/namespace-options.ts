@@ -133,7 +133,8 @@ export function readPolicy(base: Policy, options: LoadOptions): Policy {
     signal: readSignal(options.signal),
   };
   const isAlwaysDue = policy.refreshAheadMs > 0 && policy.refreshAheadMs >= policy.ttlMs * (1 - jitter);
-  if (isAlwaysDue) throw invalidArgument('refreshAhead', policy.refreshAheadMs, 'less than the shortest ttl');
+  if (isAlwaysDue)
+    throw invalidArgument('refreshAhead', policy.refreshAheadMs, 'less than ttl minus its jitter');
   return policy;
 }
 

@@ -305,7 +305,7 @@ export class HandshakeGuard {
       if (isOlder(identity, known) && (isOtherStartConnected || !isLast))
         return this.refuseOlder(identity, known);
       if (isOtherStartConnected && !isLast) {
-        const text = `boot ${known.bootNumber} of node ${nodeId} is still connected, so boot ${bootNumber} has to wait`;
+        const text = `node ${nodeId} has restarted, but its previous process is still connected; it can connect after that connection closes`;
         return this.refuse('UNAVAILABLE', text);
       }
     }
@@ -313,12 +313,12 @@ export class HandshakeGuard {
     return { kind: 'accepted', isNewStart: bootNumber !== known?.bootNumber };
   }
 
-  private refuseOlder({ bootNumber }: PeerStart, known: PeerStart): Verdict {
+  private refuseOlder({ nodeId, bootNumber }: PeerIdentity, known: PeerStart): Verdict {
     const isLower = bootNumber < known.bootNumber;
     const why = isLower
-      ? `is older than boot ${known.bootNumber}`
-      : 'was seen with two nonces, so two copies of the node are running';
-    return this.refuse('OLD_DATA_DIRECTORY', `boot ${bootNumber} ${why}`);
+      ? `is using an outdated copy of its data directory (its start count is ${bootNumber}, but was already ${known.bootNumber})`
+      : 'was started twice, from two copies of the same data directory';
+    return this.refuse('OLD_DATA_DIRECTORY', `node ${nodeId} ${why}`);
   }
 
   /** Returns null if each side's build supports the other side's active version. */

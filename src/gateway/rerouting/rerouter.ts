@@ -621,7 +621,7 @@ export class Rerouter {
   }
 
   private failStale({ handle }: HeldRequest): 'done' {
-    this.deps.answers.fail(handle, 'STALE_MAP', "the shard's keys have changed since the command was routed");
+    this.deps.answers.fail(handle, 'STALE_MAP', 'keys moved to another shard after the command was routed');
     return 'done';
   }
 }

@@ -114,7 +114,11 @@ export class RestoreService {
     const { meta } = this.deps;
     const value = JSON.stringify(restore ?? ({ endedBy: expected } satisfies EndedRestore));
     if (value.length > SETTING_VALUE_MAX)
-      return done({ code: 'INVALID_ARGUMENT', message: 'the target and the prefixes are too long in total' });
+      return done({
+        code: 'INVALID_ARGUMENT',
+        message:
+          "the backup's location and the restore options are too long in total; use a shorter path, URL or prefix",
+      });
     if (restore?.id === '') return done({ code: 'INVALID_ARGUMENT', message: 'the restore has no id' });
     this.atLeader(meta.read.bind(meta), done, (state) => {
       const message = conflictOf(restoreEntryOf(state), request);

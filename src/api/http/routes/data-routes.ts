@@ -251,13 +251,16 @@ export function dataRoutes(): Route[] {
         method: 'POST',
         path: `${ADMIN_PATH}promote`,
         summary: 'Stop following another cluster, or end an unfinished import, and allow writes',
-        description: 'Waits until the follower has caught up.',
+        description:
+          'Waits until `quorate follow` or `quorate import --follow` has copied all writes from the source.',
         body: object(
           {},
           {
-            force: flag('Do not wait for the follower. Writes that it has not copied yet are lost.'),
+            force: flag(
+              'Do not wait for the copy to catch up. Writes that have not been copied yet are lost.',
+            ),
             timeoutMs: integer(
-              'How long to wait for the follower, in milliseconds. Default: 30,000.',
+              'How long to wait for the copy to catch up, in milliseconds. Default: 30,000.',
               1,
               PROMOTION_MS_MAX,
             ),

@@ -169,6 +169,6 @@ export class LateCommands extends QueuedContext implements CommandContext {
    * keys.
    */
   private refuse(): void {
-    this.replyError('ERR this command queries shards, so it cannot be used in a transaction');
+    this.replyError('ERR this command cannot be used in a transaction; run it outside of MULTI');
   }
 }

@@ -31,7 +31,7 @@ describe('partially received commands', () => {
     for (let i = 0; i < 3; i++) harness.time.advance(1_000);
     harness.settle();
     expect(silent?.text).toBe(
-      '-ERR the command arrived too slowly while other clients were waiting for the memory that it was using\r\n',
+      '-ERR the client sent the command too slowly while the node was low on memory for incoming requests\r\n',
     );
     expect(silent?.ended).toBe(true);
     expect(waiting?.paused).toBe(false);

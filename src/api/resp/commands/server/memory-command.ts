@@ -69,13 +69,13 @@ function runStats(c: CommandContext): void {
 
 function runDoctor(c: CommandContext): void {
   const { bytesMax, tableBytes, policy } = c.server.node.facts().memory;
-  let text = `This node's tables use ${describeBytes(tableBytes)}, and it has memory to spare.\n`;
+  let text = `This node uses ${describeBytes(tableBytes)} for data, and has memory to spare.\n`;
   if (bytesMax > 0 && tableBytes > bytesMax * NEARLY_FULL) {
     const next =
       policy === 'noeviction'
         ? 'Writes that need more memory are rejected.'
         : 'Keys are evicted to make space for new ones.';
-    text = `This node's tables use ${describeBytes(tableBytes)} of ${describeBytes(bytesMax)}. ${next}\n`;
+    text = `This node uses ${describeBytes(tableBytes)} for data, and its limit is ${describeBytes(bytesMax)}. ${next}\n`;
   }
   const { version, user } = c.client;
   const reply = c.replyOnceDone();
