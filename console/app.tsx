@@ -89,7 +89,7 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
         {problem && (
           <Notice tone="bad">
             {sentence(problem)}. This is the last known state. The console will keep reconnecting. You can
-            also open it on any other node.
+            also open the console on any other node.
           </Notice>
         )}
         {outage && (

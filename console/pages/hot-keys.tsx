@@ -71,7 +71,7 @@ export function HotKeysPage(): VNode {
               hint={
                 searchedKeys < totalKeys
                   ? `Searching: ${whole(searchedKeys)} of ${keysText(totalKeys)} so far`
-                  : `The largest of ${keysText(totalKeys)}`
+                  : `The largest keys out of ${keysText(totalKeys)}`
               }
             >
               <Table

@@ -216,7 +216,7 @@ function Version(): VNode {
             rows={{
               Current: clusterVersion,
               'Latest available': target,
-              'Nodes that support the latest': `${nodes.filter(({ versions }) => versions.max >= target).length} of ${nodes.length}`,
+              'Nodes that support the latest version': `${nodes.filter(({ versions }) => versions.max >= target).length} of ${nodes.length}`,
             }}
           />
         )}

@@ -117,7 +117,7 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
   const remove = (): void =>
     ask({
       title: `Remove user ${name}?`,
-      body: <p>The user's tokens will be revoked and their connections closed.</p>,
+      body: <p>The user will be disconnected, and their tokens will be revoked.</p>,
       confirm: 'Remove',
       isDangerous: true,
       run: () => change('remove-user', { name }, `user ${name} removed`),

@@ -154,7 +154,7 @@ function runNode(
   });
   if (settings.storage === 'memory') {
     logger.warn(
-      'storage is memory: nothing is written to disk, and this node comes back new and empty after a restart',
+      'storage is memory: nothing is written to disk, and after a restart, this server starts as a new, empty node',
     );
   } else if (!settings.log.sync) {
     logger.warn('unsafe: log.sync is false, so a power failure can lose acknowledged writes');
@@ -177,7 +177,11 @@ function runNode(
         started.stop((isInTime) => {
           if (isStopping) return;
           if (isInTime) started = start();
-          else fatal('internal', "the node didn't stop after its cluster was lost");
+          else
+            fatal(
+              'internal',
+              "the in-memory cluster was lost, and the node didn't shut down in time to start over",
+            );
         }),
     });
   let started = start();

@@ -163,7 +163,7 @@ const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
-    help: 'which keys are evicted when memory is full; none rejects writes that need more memory, and volatile is lru among keys with a TTL',
+    help: 'which keys are evicted when memory is full; with none, writes that need more memory are rejected; volatile is lru among keys with a TTL',
     fallback: 'none',
     ...oneOf(EVICTION_POLICIES),
   },
@@ -254,7 +254,7 @@ export const CLUSTER_SETTINGS = {
     },
   },
   'moves.pauseMsMax': {
-    help: 'the longest that writes are paused when leadership is transferred for a move',
+    help: 'maximum time for which writes are paused while leadership is transferred for a move',
     fallback: '200',
     accepts: 'milliseconds from 10 to 5000, or a duration such as 200ms',
     read: timeBetween(10, 5000),
@@ -269,7 +269,7 @@ export const CLUSTER_SETTINGS = {
     },
   },
   'shards.retireAfterMs': {
-    help: 'how long a merged shard is kept without slots, so that lost replies can be looked up and watches can resume',
+    help: 'how long the emptied shard is kept after a merge, so that clients can still recover lost replies and resume watches',
     fallback: '600000',
     accepts: 'milliseconds from 0 to 86400000 (one day), or a duration such as 10m',
     read: timeBetween(0, 86_400_000),
@@ -290,13 +290,13 @@ export const CLUSTER_SETTINGS = {
     ...TIME_OR_OFF,
   },
   'backup.ageMsMax': {
-    help: 'maximum age of the last backup before quorate doctor and the alert report it as overdue',
+    help: 'how old the last backup can be before quorate doctor reports it as overdue and an alert fires',
     fallback: AUTO,
     accepts: `a duration such as 26h, ${OFF}, or ${AUTO} (2.5 times the last backup's schedule interval, or 48h without a schedule)`,
     read: (text) => [AUTO, OFF].find((word) => word === text.toLowerCase()) ?? backupAgeMs(text),
   },
   'archive.lagMsMax': {
-    help: "maximum age of an archive's newest cut before quorate doctor and the alert report it; applies only if an archive has ever run",
+    help: "how old an archive's newest restorable point (cut) can be before quorate doctor reports it and an alert fires; applies only if an archive has ever run",
     fallback: '300000',
     accepts: `a duration of at least 3m, or ${OFF}`,
     read: (text) => (text.toLowerCase() === OFF ? OFF : archiveLagMs(text)),
@@ -313,7 +313,7 @@ export const CLUSTER_SETTINGS = {
     ...oneOf(['on', OFF]),
   },
   'metrics.prefixes': {
-    help: 'key prefixes whose hit rate and memory use /metrics reports, in addition to the prefixes of rules',
+    help: 'key prefixes for which /metrics reports the hit rate and memory use; prefixes that have a rule are reported too',
     fallback: OFF,
     accepts: `up to ${METRICS_PREFIXES_MAX} comma-separated prefixes that each end at their first colon, such as session:,cart:, or ${OFF}`,
     read: wordOr(OFF, parseMetricsPrefixes),

@@ -170,7 +170,7 @@ function fromObject(value: unknown): RespListener | string {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return `expected ${FORM}`;
   const unknown = Object.keys(value).find((name) => name !== 'address' && !OPTIONS.has(name));
   if (unknown !== undefined) {
-    return `expected address, routing, transactions, advertise and tls, not "${unknown}"`;
+    return `unknown field "${unknown}"; expected address, routing, transactions, advertise or tls`;
   }
   const fields = value as Record<string, unknown>;
   const { address, routing = 'forward', transactions = 'atomic', advertise = '', tls = '' } = fields;

@@ -274,12 +274,14 @@ function readStored(stored: SettingsText | null, collector: Collector): Map<Sett
     typeof tree.settings !== 'object' ||
     tree.settings === null
   ) {
-    collector.problems.push(`${stored.name}: corrupt; delete it and pass the settings as flags again`);
+    collector.problems.push(
+      `${stored.name}: the file is corrupt; delete it and pass the settings as flags again`,
+    );
     return values;
   }
   if (tree.format !== STORED_FORMAT) {
     collector.problems.push(
-      `${stored.name}: format ${String(tree.format)} was written by a newer version; this one reads format ${STORED_FORMAT}`,
+      `${stored.name}: format ${String(tree.format)} was written by a newer version; this version reads format ${STORED_FORMAT}`,
     );
     return values;
   }
@@ -310,7 +312,7 @@ function deriveAddresses(collector: Collector): void {
     const address = deriveAddress(String(grpc.value), listener);
     if (address === null) {
       collector.problems.push(
-        `${listener}: no port can be derived from grpc ${String(grpc.value)}; set --${flagOf(listener)} HOST:PORT`,
+        `${listener}: no port can be derived from the gRPC address ${String(grpc.value)}; set --${flagOf(listener)} HOST:PORT`,
       );
     } else {
       collector.put(listener, address, 'derived', `derived from grpc ${String(grpc.value)}`);
@@ -382,7 +384,7 @@ function originsOf(collector: Collector): ReadonlyMap<SettingName, SettingOrigin
 
 function suggestion(name: string): string {
   const near = nearestName(name, SETTING_NAMES);
-  return near === null ? `; settings are ${SETTING_NAMES.join(', ')}` : `; did you mean ${near}?`;
+  return near === null ? `; valid settings are ${SETTING_NAMES.join(', ')}` : `; did you mean ${near}?`;
 }
 
 export interface DescribedSetting {

@@ -182,7 +182,7 @@ export function checkMemory(
   if (availableBytes < AVAILABLE_BYTES_MIN) {
     const needs = `${mibText(AVAILABLE_BYTES_MIN)}, or ${mibText(AVAILABLE_BYTES_FOR_SCRIPTS)} with Lua scripts`;
     return {
-      problem: `only ${has}, and a node needs at least ${needs}: raise the limit, or run fewer nodes here`,
+      problem: `only ${has}, and a node needs at least ${needs}: raise the memory limit, or run fewer nodes here`,
       warnings: [],
     };
   }
@@ -191,7 +191,7 @@ export function checkMemory(
   const fitting = fittingBytes(storage, availableBytes);
   if (max > fitting) {
     warnings.push(
-      `${has}, so the node may be killed before memory.max is reached: set it to at most ${mibText(fitting * processes)}, or to auto`,
+      `${has}, so the node may be killed before memory.max is reached; set memory.max to at most ${mibText(fitting * processes)}, or to auto`,
     );
   }
   const lacksScriptMemory =

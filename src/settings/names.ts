@@ -79,7 +79,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   processPorts: isCommon(
     'integer',
     'PORT',
-    'with several processes: start of the port range that they use individually, ten ports per process (default: the gRPC port + 10000)',
+    'with several processes: first port of a range in which each process gets ten ports of its own (default: the gRPC port + 10000)',
   ),
   advertiseHost: isCommon(
     'text',
@@ -90,14 +90,18 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   joinTokenFile: isCommon(
     'text',
     'FILE',
-    'file with a token from `quorate join-token`, needed to join or create a cluster beyond 127.0.0.1 without TLS; or set QUORATE_JOIN_TOKEN to the token',
+    'file with a token from `quorate join-token`, which a server needs to join or create a cluster unless it uses TLS or listens only on 127.0.0.1; or set QUORATE_JOIN_TOKEN to the token',
   ),
   rejoinIfRemoved: isCommon(
     'boolean',
     'true|false',
     "with --join: if the data directory's node was removed from the cluster, delete its data and join as a new node",
   ),
-  single: isCommon('boolean', 'true|false', 'create a single-node cluster, without running `quorate init`'),
+  single: isCommon(
+    'boolean',
+    'true|false',
+    "on first start, create a cluster from this server alone, with one replica per shard, so you don't need `quorate init`",
+  ),
   shards: isCommon('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
   replicas: isCommon('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),
   label: isCommon(
@@ -167,7 +171,11 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'directory for the audit trail (default: audit in the data directory)',
   ),
   'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which an audit trail file is rotated'),
-  'audit.filesKept': tuning('integer', 'COUNT', 'number of rotated audit files to keep for each kind'),
+  'audit.filesKept': tuning(
+    'integer',
+    'COUNT',
+    'number of rotated files to keep for each kind of audit trail',
+  ),
   'tracing.endpoint': isCommon(
     'text',
     'URL',
@@ -181,7 +189,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'tracing.sampleRatio': tuning(
     'number',
     'RATIO',
-    'fraction of requests to trace, among those without a traceparent',
+    'fraction of requests to trace, among those that arrive without a traceparent header',
   ),
   'tracing.requestsPerSecondMax': tuning(
     'integer',
@@ -199,12 +207,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'raft.diskStallMs': tuning(
     'integer',
     'MS',
-    'if a log write takes longer than this, the node gives up its leaderships',
+    'if a log write takes longer than this, the node steps down as leader of its shards',
   ),
   'raft.clockDriftRatio': tuning(
     'number',
     'RATIO',
-    "maximum difference between two nodes' clock speeds, which leases rely on",
+    "maximum difference between two nodes' clock speeds, as a fraction; lease reads rely on this bound",
   ),
   'raft.quiesce': tuning('boolean', 'true|false', 'stop sending heartbeats for idle Raft groups'),
   'log.sync': tuning(
@@ -215,12 +223,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'log.checkpointBytes': tuning(
     'integer',
     'BYTES',
-    "write a checkpoint after a group's log has grown by this many bytes",
+    "write a checkpoint after a Raft group's log has grown by this many bytes",
   ),
   'log.checkpointEntries': tuning(
     'integer',
     'COUNT',
-    'write a checkpoint after at most this many log entries in a group',
+    "write a checkpoint after at most this many new entries in a Raft group's log",
   ),
   'log.checkpointIntervalMs': tuning(
     'integer',
@@ -230,12 +238,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'log.bytesMax': tuning(
     'integer',
     'BYTES',
-    "how much of a group's log is retained for replicas that are slowly receiving a snapshot",
+    "how much of each Raft group's log is retained for a slow backup, a slow archive, or a replica that is still receiving a snapshot",
   ),
   'snapshot.bytesPerSecondMax': tuning(
     'integer',
     'BYTES',
-    'rate limit for sending checkpoints to other nodes, and for receiving them',
+    'rate limit for sending snapshots to other nodes, and for receiving them',
   ),
   'memory.max': isCommon(
     'text',
@@ -268,7 +276,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'shutdown.waitForQuorum': tuning(
     'boolean',
     'true|false',
-    'delay a shutdown, up to its timeout, while it would make a shard lose quorum',
+    'delay a graceful shutdown, up to its timeout, while a shard would lose quorum without this node',
   ),
   'limits.valueBytesMax': tuning('integer', 'BYTES', 'maximum size of a value'),
   'limits.commandBytesMax': tuning('integer', 'BYTES', "maximum total size of one command's arguments"),

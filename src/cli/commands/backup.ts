@@ -48,14 +48,14 @@ function keyFileOption(help: string): Option {
 function backupOption(): Option {
   return new Option(
     '--backup <ID>',
-    'the backup to use (default: the latest); with --at, any backup of the intended cluster',
+    "the backup to use (default: the latest); with --at, it only selects which cluster's archive to use",
   );
 }
 
 function atOption(): Option {
   return new Option(
     '--at <TIME>',
-    "use the archive's last cut at or before this time, such as 2027-01-15T08:30:00Z",
+    "use the archive's last restorable point (cut) at or before this time, such as 2027-01-15T08:30:00Z",
   ).argParser(moment);
 }
 
@@ -92,7 +92,7 @@ function keepOption(): Option {
 function maxPauseOption(): Option {
   return new Option(
     '--max-pause <DURATION>',
-    'how long writes may be paused for a consistent cut; raise it if nodes are far apart',
+    'how long writes may be paused to get a consistent point across all shards; raise it if nodes are far apart',
   )
     .argParser(durationBetween(10, CUT_PAUSE_MS_MAX))
     .default(CUT_PAUSE_MS, `${CUT_PAUSE_MS}ms`);
@@ -463,7 +463,7 @@ export function defineRestore(restore: Command, { cluster }: CommandSetup): void
     .addOption(
       new Option(
         '--ttl <HOW>',
-        'keep: keys expire at their original time; rebase: the remaining TTL starts at the restore',
+        'keep: keys expire at their original time; rebase: keys get the TTL that they had left in the backup',
       )
         .choices(['keep', 'rebase'])
         .default('keep'),
@@ -525,13 +525,13 @@ function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { tt
     existingKeys > 0 &&
       `kept ${count(existingKeys, 'existing key')}; use --replace to overwrite existing keys`,
     expiredKeys > 0 &&
-      `skipped ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
+      `skipped ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; use --ttl rebase to restore such keys' : ''}`,
     settings.length > 0 &&
-      `including these settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
+      `the restore includes these settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
     ...settingsLeftOut.map(
       ({ name, value }) =>
-        `skipped ${name}, which is ${value} in the backup; this cluster keeps its own value`,
+        `skipped the setting ${name}, which is ${value} in the backup; this cluster keeps its own value`,
     ),
-    users && 'including users and roles, except those that already exist in this cluster',
+    users && 'the restore includes users and roles, except those that already exist in this cluster',
   ].filter((line) => line !== false);
 }

@@ -49,7 +49,10 @@ export function defineDebug(debug: Command, { cluster }: CommandSetup): void {
     .argument('<NODE>', "the node's id", idNumber)
     .option('--cpu <DURATION>', 'sample CPU usage for this long (default: 10s)', durationMs)
     .addOption(
-      new Option('--heap [DURATION]', 'sample retained heap allocations instead (default: 10s)')
+      new Option(
+        '--heap [DURATION]',
+        'sample retained heap allocations for this long, instead of CPU usage (default: 10s)',
+      )
         .argParser(durationMs)
         .conflicts('cpu'),
     )
@@ -192,7 +195,7 @@ function describeLevels(levels: readonly ComponentLevel[]): string {
   }
   const [[usual] = [''], ...others] = [...groups].sort(([, a], [, b]) => b.length - a.length);
   const special = others.map(([text, components]) => `${components.join(', ')}: ${text}`);
-  return [...special, `${others.length === 0 ? 'all' : 'the others'}: ${usual}`].join('; ');
+  return [...special, `${others.length === 0 ? 'all' : 'other components'}: ${usual}`].join('; ');
 }
 
 const SUPPORT_BUNDLE_HELP = `

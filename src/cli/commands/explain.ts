@@ -116,7 +116,7 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
     gone === null
       ? [`${lineOf(name)}: ${state === 'valid' ? state : `invalidated (${state})`}`]
       : [
-          `${lineOf(name)}: invalidated (hard); its marker: ${causeText(gone)}`,
+          `${lineOf(name)}: invalidated (hard); the key that tracks this tag is absent: ${causeText(gone)}`,
           ...requestLines(gone).map((line) => `  requested by ${line}`),
         ],
   );
@@ -129,7 +129,9 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
 
 function freshText(freshMs: number | null): string {
   if (freshMs === null) return 'never goes stale';
-  return freshMs > 0 ? `for ${durationText(freshMs)}` : `no: stale for ${durationText(-freshMs)}`;
+  return freshMs > 0
+    ? `for another ${durationText(freshMs)}`
+    : `no, it went stale ${durationText(-freshMs)} ago`;
 }
 
 function placementText({ node, address }: Placement): string {

@@ -88,8 +88,12 @@ export function defineHandOvers(shard: Command, cluster: ClusterCommands): void 
           handOver(run, { action: 'moveSlots', ...slots, to: flags.to, force: flags.force === true }, flags),
         { examples: ['quorate shard move-slots 6000-8191 --to 2'], waits: 'by default' },
       )
-      .argument('<FIRST-LAST>', 'slots at one end of a shard, or a single slot', slotRange)
-      .requiredOption('--to <SHARD>', 'the neighbor at that end', idNumber),
+      .argument(
+        '<FIRST-LAST>',
+        'the slot or range of slots to move; it must be at the start or end of a shard',
+        slotRange,
+      )
+      .requiredOption('--to <SHARD>', 'the neighboring shard that receives the slots', idNumber),
   );
 }
 

@@ -316,8 +316,8 @@ async function stateFileOf(
 function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult): number {
   const { source, promoted, copiedUpTo } = summary;
   const copied = isComplete(summary)
-    ? `it has all writes from ${source}`
-    : `the copy of ${source} is incomplete; it has changes`;
+    ? `this cluster has all writes from ${source}`
+    : `the copy of ${source} is incomplete; it includes changes made`;
   const copy = copiedUpTo === null ? 'the copy is not complete' : `${copied} up to ${copiedUpTo}`;
   const code = printCopy(run, summary, [
     `${promoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,

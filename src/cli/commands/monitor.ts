@@ -131,7 +131,7 @@ const CLIENTS_HEADER = [
   'library',
 ];
 const CLIENTS_HELP = `
-waiting: commands that haven't been answered yet. last: the most recent command.
+The waiting column counts commands that haven't been answered yet. The column named last shows the most recent command.
 For gRPC and HTTP clients, only the first five columns and the name are available.`;
 
 /** `quorate clients`: lists the client connections on all nodes. */
@@ -156,7 +156,8 @@ export function defineClients(clients: Command, { cluster }: CommandSetup): void
 async function showClients(run: CommandRun, { limit }: { readonly limit: number }): Promise<void> {
   const answer = await run.call('clients', { limit, forwarded: false });
   const { clients, total, silentNodes } = answer;
-  const more = total > clients.length ? `, of which ${clients.length} are shown (--limit)` : '';
+  const more =
+    total > clients.length ? `, of which ${clients.length} are shown; raise --limit to see more` : '';
   run.print(answer, [
     ...alignColumns([CLIENTS_HEADER, ...clients.map(clientRow)]),
     `${count(total, 'client')}${more}`,

@@ -121,12 +121,13 @@ function leave(
 async function canStop(run: CommandRun, node: number): Promise<number> {
   const answer = await run.call('canStop', { node });
   const { reasons, waitingFor } = answer;
+  const awaited = `${waitingFor.length === 1 ? 'node' : 'nodes'} ${waitingFor.join(', ')}`;
   run.print(answer, [
     answer.canStop
       ? `node ${node} can stop: every shard keeps its quorum`
       : `node ${node} can't stop without an outage`,
     ...reasons.map((reason) => `! ${reason}`),
-    ...(waitingFor.length === 0 ? [] : [`next: wait until node ${waitingFor.join(', ')} is up and ready`]),
+    ...(waitingFor.length === 0 ? [] : [`next: wait for ${awaited} to be up and ready`]),
   ]);
   return answer.canStop ? EXIT.done : EXIT.failed;
 }
@@ -139,7 +140,7 @@ async function showNode(run: CommandRun, id: number | undefined): Promise<void> 
     const node = nodes.find((other) => other.id === id);
     if (node === undefined) {
       const known = nodes.map((other) => other.id).join(', ') || 'none';
-      throw new QuorateError('INVALID_ARGUMENT', `there is no node ${id}; known: ${known}`);
+      throw new QuorateError('INVALID_ARGUMENT', `there is no node ${id}; known nodes: ${known}`);
     }
     status = await run.statusOfNode(id, node.grpc);
   }

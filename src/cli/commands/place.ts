@@ -194,7 +194,7 @@ async function list(run: CommandRun): Promise<void> {
     describePlaced(each),
     String(each.shard),
     String(each.slot),
-    each.isQueue ? 'never evicted, redelivered' : '-',
+    each.isQueue ? 'keys are never evicted, jobs are redelivered' : '-',
   ]);
   run.print({ placements }, alignColumns([['KEYS', 'SHARD', 'SLOT', 'OPTIONS'], ...rows]));
 }

@@ -41,9 +41,12 @@ export function definePlan(plan: Command, { cluster }: CommandSetup): void {
         { examples: [`quorate plan ${action} 7`], asks: action === 'abort', waits: 'on request' },
       )
       .argument('<PLAN>', "the plan's id", idNumber);
-  steer('pause', 'stop starting new moves and stop copying keys; moves in progress continue');
+  steer(
+    'pause',
+    'pause a plan: no new moves start and no keys are copied, but replica moves in progress continue',
+  );
   steer('resume', 'continue a paused plan');
-  steer('abort', 'roll back what can be rolled back, and finish the rest');
+  steer('abort', 'cancel a plan; moves that can no longer be rolled back are finished');
 }
 
 async function showPlan(run: CommandRun, id: number): Promise<number | void> {
@@ -51,7 +54,7 @@ async function showPlan(run: CommandRun, id: number): Promise<number | void> {
   const plan = plans.find((other) => other.id === id);
   if (plan === undefined) {
     const known = plans.map((other) => other.id).join(', ') || 'none';
-    throw new QuorateError('INVALID_ARGUMENT', `there is no plan ${id}; known: ${known}`);
+    throw new QuorateError('INVALID_ARGUMENT', `there is no plan ${id}; known plans: ${known}`);
   }
   if (run.options.wait === true) return waitForPlan(run, plan);
   run.print(planData(plan), describePlan(plan));

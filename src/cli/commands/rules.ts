@@ -62,7 +62,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
     .option('--max-memory <SIZE>', 'memory limit for these keys across the cluster, not counting replication')
     .option(
       '--max-disk <SIZE>',
-      'how much can move to disk when memory is full, across the cluster, not counting replication',
+      'how much data can move to disk when memory is full, across the cluster, not counting replication',
     )
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among keys with a TTL)')
     .option('--redeliver', "put a popped element back if the client's node crashes before it replies")
@@ -181,7 +181,7 @@ async function statusOf(run: CommandRun, id: number, address: string): Promise<S
 function rowOf(rule: RuleReport, shards: number, hasTier: boolean, hasQueues: boolean): string[] {
   const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
   const progress =
-    appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'active';
+    appliedShards < shards ? `active in ${appliedShards} of ${count(shards, 'shard')}` : 'active';
   return [
     rule.pattern,
     ttlMs === null ? '-' : describeDurationMs(ttlMs),

@@ -115,7 +115,7 @@ async function showShard(run: CommandRun, id: number): Promise<void> {
         .map((shard) => shard.id)
         .sort((a, b) => a - b),
     );
-    throw new QuorateError('INVALID_ARGUMENT', `there is no shard ${id}; known: ${known}`);
+    throw new QuorateError('INVALID_ARGUMENT', `there is no shard ${id}; known shards: ${known}`);
   }
   run.print(found, describeShard(found));
 }
@@ -134,7 +134,7 @@ function describeShard({
     isLearner ? 'learner' : node === leader ? 'leader' : 'voter',
   ]);
   return [
-    `shard ${id}: ${firstSlot > lastSlot ? 'no slots' : `slots ${firstSlot} to ${lastSlot}`}, configuration ${configurationVersion}`,
+    `shard ${id}: ${firstSlot > lastSlot ? 'no slots' : `slots ${firstSlot} to ${lastSlot}`}, configuration version ${configurationVersion}`,
     ...alignColumns([['replica', 'node', 'role'], ...rows]),
   ];
 }
@@ -155,7 +155,7 @@ interface SkipOptions {
 
 /** `quorate shard skip`: turns a request that no replica can apply into an error. */
 function defineSkip(skip: Command, cluster: ClusterCommands): void {
-  skip.description('turn a request that no replica can apply into an error');
+  skip.description("skip a request that halts all of a shard's replicas");
   cluster
     .define(
       skip,

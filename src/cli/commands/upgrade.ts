@@ -91,7 +91,7 @@ function nextStep(clusterVersion: number, target: number, old: readonly number[]
   if (target === clusterVersion) return 'no upgrade is in progress';
   if (old.length === 0)
     return `every node supports version ${target}; run \`quorate upgrade finish\` to activate it`;
-  return `version ${target} is waiting for node ${old.join(', ')}: restart ${old.length === 1 ? 'it' : 'them'} with the newer build`;
+  return `to activate version ${target}, first restart ${old.length === 1 ? 'node' : 'nodes'} ${old.join(', ')} with the newer build`;
 }
 
 export interface ShardsBehind {
@@ -127,7 +127,7 @@ async function findShardsBehind(
 
 function describeShardsBehind({ shardsBehind, silentNodes }: ShardsBehind): string[] {
   const lines = shardsBehind.map(
-    ({ shard, clusterVersion }) => `  shard ${shard}  is still at ${clusterVersion}`,
+    ({ shard, clusterVersion }) => `  shard ${shard}  is still at version ${clusterVersion}`,
   );
   for (const node of silentNodes)
     lines.push(`  node ${node}  is not responding, so the versions of the shards that it leads are unknown`);

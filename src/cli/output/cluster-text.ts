@@ -84,7 +84,7 @@ export function describePlan(plan: PlanInfo): string[] {
   // Only a preview (id 0) shows a time estimate here. For a running plan, the progress line shows it.
   const leftMs = plan.id === 0 ? Math.max(0, ...moves.map((move) => move.leftMs)) : 0;
   const time = leftMs === 0 ? '' : `, about ${durationText(leftMs)}`;
-  const state = plan.id === 0 ? 'would have' : `${plan.state},`;
+  const state = plan.id === 0 ? 'would take' : `${plan.state},`;
   const header = ['shard', 'from', 'to', 'phase', 'sent', 'entries behind', ''];
   return [
     `${planName(plan)}: ${state} ${count(moves.length, 'move')}${size}${time}${note === '' ? '' : `: ${note}`}`,

@@ -77,7 +77,8 @@ export function cellOf(text: string): string {
 }
 
 export function silentNodeLines(silentNodes: readonly NodeId[]): string[] {
+  const [noun, verb] = silentNodes.length === 1 ? ['node', 'is'] : ['nodes', 'are'];
   return silentNodes.length === 0
     ? []
-    : [`! node ${silentNodes.join(', ')} did not respond and is not included`];
+    : [`! ${noun} ${silentNodes.join(', ')} did not respond and ${verb} not included`];
 }

@@ -60,7 +60,7 @@ export function contextNamed({ contexts }: Contexts, name: string): Context {
   const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
   if (found !== undefined) return found;
   const names = Object.keys(contexts).join(', ') || 'none';
-  throw new QuorateError('INVALID_ARGUMENT', `there is no context ${name}; known: ${names}`, {
+  throw new QuorateError('INVALID_ARGUMENT', `there is no context ${name}; known contexts: ${names}`, {
     next: '`quorate context list` shows all contexts',
   });
 }

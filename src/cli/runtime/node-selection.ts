@@ -86,7 +86,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
   const serving = staying.filter((node) => node.state === 'up' || returning.includes(node));
   const left = new Set(serving.map(({ labels, addresses }) => machineOf(labels, addresses.peer))).size;
   if (left < cluster.replicas) {
-    const what = `there would be ${count(left, 'node')} in service for ${count(cluster.replicas, 'replica')} of each shard`;
+    const what = `only ${count(left, 'node')} would remain in service, but each shard needs ${count(cluster.replicas, 'replica')}`;
     throw new QuorateError('REFUSED', what, {
       next: 'nothing was changed; keep more nodes, or lower the replicas setting first',
     });

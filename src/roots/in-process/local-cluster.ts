@@ -127,7 +127,7 @@ export class LocalCluster implements TestCluster {
   partition(...sides: readonly (TestNode | number | readonly (TestNode | number)[])[]): void {
     const named = sides.map((side) => [side].flat().map((node) => this.member(node)));
     if (new Set(named.flat()).size < named.flat().length)
-      throw invalidOption('sides', 'a node can be on only one side');
+      throw invalidOption('sides', 'a node can be on only one side of a partition');
     for (const member of this.members) member.side = named.findIndex((side) => side.includes(member)) + 1;
     for (const member of this.members) member.onSidesChanged();
   }

@@ -52,7 +52,7 @@ it('peer connections are not listed as clients', async () => {
 
 it('Q3 a forwarded request has lines with one id on both nodes, without its key or value', async () => {
   const changed = await quorate('log level request=debug --for 1h');
-  expect(changed.out.match(/^node \d: request: debug for .*; the others: info$/gm)).toHaveLength(3);
+  expect(changed.out.match(/^node \d: request: debug for .*; other components: info$/gm)).toHaveLength(3);
   // Two of the three nodes don't lead the key's shard.
   for (const node of nodes) await (await clientOf(node)).call('SET', 'secret-key', 'secret-value');
   await until(() => {

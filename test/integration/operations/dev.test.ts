@@ -120,7 +120,7 @@ describe('quorate dev', () => {
     const { code, err } = await sandbox.run('dev', '--data', 'dev', ...bases);
     server.close();
     expect(code).toBe(69);
-    expect(err).toContain(`port ${port} on 127.0.0.1 (resp of node 2) is in use`);
+    expect(err).toContain(`port ${port} on 127.0.0.1 (the resp listener of node 2) is in use`);
     expect(existsSync(sandbox.path('dev'))).toBe(false);
   });
 

@@ -259,7 +259,7 @@ describe('explain', () => {
   it('shows which tag invalidated an entry, how, and by which client', async () => {
     await cache.namespace('rows').set('1', 'row', { tags: ['a', 'b'], ttl: '1h', staleIfError: '1h' });
     expect(await out('explain rows:1')).toMatch(
-      /^state +present\n[^]*^fresh +for .*\ntags +a: valid\n +b: valid/m,
+      /^state +present\n[^]*^fresh +for another .*\ntags +a: valid\n +b: valid/m,
     );
     await cache.invalidateTag('a', { soft: true });
     expect(await out('explain rows:1')).toMatch(/^state +invalidated \(soft\) by tag a:/m);

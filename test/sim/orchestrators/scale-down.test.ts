@@ -57,7 +57,7 @@ test('E244 a mistyped host or too few hosts change nothing, and a rollback puts 
     };
     await rejected('m1,m2,m3', 'no node advertises m1, m2, m3');
     await rejected('n1,n2,n3,m4', 'no node advertises m4');
-    await rejected('n1,n2,n2', '2 nodes in service for 3 replicas');
+    await rejected('n1,n2,n2', 'only 2 nodes would remain in service, but each shard needs 3 replicas');
     for (const words of [
       '',
       '4 --all-except n1',

@@ -77,7 +77,7 @@ describe('a context', () => {
     const missing = await run('node list --context third');
     expect([missing.code, missing.err]).toEqual([
       2,
-      expect.stringContaining('no context third; known: first, second'),
+      expect.stringContaining('no context third; known contexts: first, second'),
     ]);
   });
 

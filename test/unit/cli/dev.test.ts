@@ -82,11 +82,11 @@ describe('the ports', () => {
   it('must not collide, and must be valid', () => {
     const meeting = { ...OPTIONS, basePorts: { ...OPTIONS.basePorts, http: 7601 } };
     expect(checkPorts(planNodes(meeting, 3))).toMatchObject({
-      problem: expect.stringMatching(/port 7601 .*(http of node 1|grpc of node 2)/),
+      problem: expect.stringMatching(/port 7601 .*(http listener of node 1|grpc listener of node 2)/),
     });
     const high = { ...OPTIONS, basePorts: { ...OPTIONS.basePorts, resp: 65535 } };
     expect(checkPorts(planNodes(high, 3))).toEqual({
-      problem: 'port 65536 (resp of node 2) is out of range',
+      problem: 'port 65536 (the resp listener of node 2) is out of range',
       next: 'choose a lower --base-resp',
     });
   });

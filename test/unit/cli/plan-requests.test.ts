@@ -65,13 +65,13 @@ describe('plan requests', () => {
       cluster,
     );
     expect([code, cluster.planRequests]).toEqual([0, [expect.objectContaining({ dryRun: true })]]);
-    expect(out).toContain('drain node 1: would have 1 move\n');
+    expect(out).toContain('drain node 1: would take 1 move\n');
   });
 
   it('shows the bytes and time of a dry run', async () => {
     const moves = [4000, 9000].map((leftMs, i) => makeMove(i + 1, { totalBytes: 5 << 20, leftMs }));
     const { out } = await runCommand(['rebalance', '--dry-run'], planned(makePlan(0, { moves })));
-    expect(out).toContain('drain node 1: would have 2 moves, 10.0 MiB, about 9 s\n');
+    expect(out).toContain('drain node 1: would take 2 moves, 10.0 MiB, about 9 s\n');
   });
 
   it('reports when nothing needs to move, and what cannot be achieved', async () => {

@@ -130,7 +130,7 @@ describe('storing', () => {
     expect(problems({ stored: '{"format":9,"settings":{}}' })).toMatch(
       /data\/settings\.json: format 9 .*newer/,
     );
-    expect(problems({ stored: '{' })).toMatch(/data\/settings\.json: corrupt/);
+    expect(problems({ stored: '{' })).toMatch(/data\/settings\.json: the file is corrupt/);
   });
 });
 
@@ -229,7 +229,7 @@ describe('RESP listeners', () => {
   it('are rejected by the name of the flag, and in a file with unknown parts', () => {
     expect(problems({ flags: { resp: 'x' } })).toMatch(/^resp \(--resp\): .*got \["x"\]$/);
     expect(problems({ yaml: 'resp: [{ address: "a:1", mode: moved }]\n' })).toMatch(
-      /^resp \(quorate\.yaml\): expected address, routing, transactions, advertise and tls, not "mode"/,
+      /^resp \(quorate\.yaml\): unknown field "mode"; expected address, routing, transactions, advertise or tls/,
     );
     expect(problems({ yaml: 'resp: []\n' })).toMatch(/^resp \(quorate\.yaml\): expected HOST:PORT/);
   });
@@ -264,7 +264,7 @@ describe('errors', () => {
     expect(problems({ yaml: 'raft:\n  electionTick: 10\n' })).toContain('did you mean raft.electionTicks?');
     expect(problems({ yaml: 'tickMs: 10\n' })).toContain('did you mean raft.tickMs?');
     expect(problems({ yaml: 'colour: red\n' })).toMatch(
-      /unknown setting colour; settings are data, storage, grpc/,
+      /unknown setting colour; valid settings are data, storage, grpc/,
     );
     expect(problems({ yaml: '- 1\n' })).toMatch(/expected settings as/);
     expect(problems({ yaml: 'a: [' })).toMatch(/invalid YAML/);

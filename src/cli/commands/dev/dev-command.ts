@@ -79,10 +79,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--data <DIR>', 'data directory for the local cluster', DEV_DATA)
     .option('--fresh', 'delete the existing cluster in that directory first')
     .addOption(
-      new Option(
-        '--storage <WHERE>',
-        'with memory, only log files are written, and the cluster starts empty every time',
-      )
+      new Option('--storage <WHERE>', 'memory keeps no data on disk, so the cluster starts empty every time')
         .choices(['disk', 'memory'])
         .default('disk'),
     )

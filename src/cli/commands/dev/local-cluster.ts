@@ -444,7 +444,7 @@ async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Refusal | n
       if (code === null) continue;
       const why = code === 'EADDRINUSE' ? 'is in use' : `can't be listened on (${code})`;
       return {
-        problem: `port ${port} on ${DEV_HOST} (${listener} of node ${node.number}) ${why}`,
+        problem: `port ${port} on ${DEV_HOST} (the ${listener} listener of node ${node.number}) ${why}`,
         next: `stop the program that uses it, or choose different ports with --base-${listener}`,
       };
     }

@@ -100,7 +100,7 @@ export function checkPorts(nodes: readonly PlannedNode[]): Refusal | null {
   for (const node of nodes) {
     for (const listener of DEV_LISTENERS) {
       const port = node.ports[listener];
-      const owner = `${listener} of node ${node.number}`;
+      const owner = `the ${listener} listener of node ${node.number}`;
       if (port > 65535) {
         return {
           problem: `port ${port} (${owner}) is out of range`,
@@ -110,7 +110,7 @@ export function checkPorts(nodes: readonly PlannedNode[]): Refusal | null {
       const other = owners.get(port);
       if (other !== undefined) {
         return {
-          problem: `port ${port} is used by ${other} and by ${owner}`,
+          problem: `port ${port} would be used by both ${other} and ${owner}`,
           next: `choose another --base-${listener}`,
         };
       }

@@ -115,6 +115,6 @@ describe('node show', () => {
     };
     expect((await run(['node', 'show', '2', '--endpoint', 'h:1'], answers)).out).toContain('node     2\n');
     const unknown = await run(['node', 'show', '3', '--endpoint', 'h:1'], answers);
-    expect([unknown.code, unknown.err]).toEqual([2, expect.stringContaining('no node 3; known: 1, 2')]);
+    expect([unknown.code, unknown.err]).toEqual([2, expect.stringContaining('no node 3; known nodes: 1, 2')]);
   });
 });

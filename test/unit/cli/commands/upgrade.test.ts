@@ -65,7 +65,7 @@ describe('upgrade status', () => {
       '  node 1  h:7601  supports 1 to 2',
       '  node 2  h:7602  supports 1',
       '  node 3  h:7603  supports 1 to 2',
-      'version 2 is waiting for node 2: restart it with the newer build',
+      'to activate version 2, first restart node 2 with the newer build',
       '',
     ]);
     expect((await run(['status'], [NEW, NEW])).out).toMatch(
@@ -102,8 +102,8 @@ describe('upgrade status', () => {
     };
     const { out } = await run(['status'], [NEW, NEW, NEW], undefined, statusOf);
     expect(out.split('\n').slice(5)).toEqual([
-      '  shard 2  is still at 0',
-      '  shard 3  is still at 0',
+      '  shard 2  is still at version 0',
+      '  shard 3  is still at version 0',
       '  node 3  is not responding, so the versions of the shards that it leads are unknown',
       '',
     ]);
