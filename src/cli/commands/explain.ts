@@ -116,7 +116,7 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
     gone === null
       ? [`${lineOf(name)}: ${state === 'valid' ? state : `invalidated (${state})`}`]
       : [
-          `${lineOf(name)}: invalidated (hard); the key that tracks this tag is absent: ${causeText(gone)}`,
+          `${lineOf(name)}: invalidated (hard); what happened to the key that tracks this tag: ${causeText(gone)}`,
           ...requestLines(gone).map((line) => `  requested by ${line}`),
         ],
   );

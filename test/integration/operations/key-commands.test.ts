@@ -268,7 +268,7 @@ describe('explain', () => {
     // This recreates the marker.
     await cache.namespace('rows').set('{rows:1}', 'other', { tags: ['b'] });
     expect(await out('explain rows:1')).toMatch(
-      /\(hard\) by tag b:[^]*marker: deleted.*\n +requested by user default .*del over grpc/,
+      /\(hard\) by tag b:[^]*tracks this tag: deleted.*\n +requested by user default .*del over grpc/,
     );
     expect(await run('get rows:1')).toMatchObject({ code: 1, out: '' });
   });
