@@ -269,10 +269,18 @@ function classifyStep(
   stepMs: number,
   medianMs: number | null,
 ): [direction: 'forward' | 'back', followed: 'yes' | 'no', effect: string] {
-  if (stepMs < 0) return ['back', 'no', 'shard time keeps advancing, but more slowly'];
+  if (stepMs < 0) return ['back', 'no', "the shards' clocks keep advancing, but more slowly"];
   if (medianMs === null)
-    return ['forward', 'yes', 'shard time follows, because fewer than three clocks are known'];
+    return [
+      'forward',
+      'yes',
+      "the shards' clocks jump with it, because there are fewer than three node clocks to compare",
+    ];
   if (Math.abs(medianMs) <= CLOCK_OFFSET_MAX_MS)
-    return ['forward', 'yes', 'shard time follows, because most clocks agree'];
-  return ['forward', 'no', 'shard time does not follow, because most clocks disagree'];
+    return ['forward', 'yes', "the shards' clocks jump with it, because most nodes agree with the new time"];
+  return [
+    'forward',
+    'no',
+    "the shards' clocks ignore the jump, because most nodes disagree with the new time",
+  ];
 }

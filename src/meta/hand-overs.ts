@@ -171,7 +171,10 @@ function slotsProblem(state: MetaState, kind: string, wanted: WantedHandOver): s
     return `a shard's slots must be one range, so only slots at its start or end can move; ${has}`;
   if (areSameSlots(slots, source) !== (kind === 'merge'))
     return kind === 'merge' ? `a merge must move all slots, and ${has}` : `${has} and must keep at least one`;
-  if (kind === 'split') return wanted.target === 0 && nodes.length > 0 ? null : 'a split needs a new shard';
+  if (kind === 'split')
+    return wanted.target === 0 && nodes.length > 0
+      ? null
+      : "a split creates a new shard, so it must specify that shard's nodes and no target shard";
   if (target === undefined || !hasSlots(target)) return `there is no shard ${wanted.target}`;
   if (target === source || nodes.length > 0) return 'slots can move only between two existing shards';
   if (target.lastSlot + 1 === slots.firstSlot || slots.lastSlot + 1 === target.firstSlot) return null;
@@ -388,7 +391,9 @@ export function applyPlace(state: MetaState, r: ByteReader): MetaOutcome {
     placedSlotProblem(placements) ??
     busyProblem(state) ??
     changedProblem(state, seen) ??
-    (movesKeys(state, placements) ? 'these placements need a hand-over' : null);
+    (movesKeys(state, placements)
+      ? 'this placement change moves keys between shards, so it needs a hand-over'
+      : null);
   if (problem !== null) return refused(state, 'REFUSED', problem);
   return { state: { ...withPlacements(state, placements), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
 }

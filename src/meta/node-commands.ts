@@ -99,8 +99,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     return refused(
       state,
       'OLD_DATA_DIRECTORY',
-      `this data directory is an old or duplicate copy of node ${known.id}'s: this is its boot number ${profile.bootNumber}, ` +
-        `but the cluster has seen boot number ${before.bootNumber}. Start the newest copy, or start this node with an empty directory`,
+      `this data directory is an old or duplicate copy of node ${known.id}'s data directory: this is its start number ${profile.bootNumber}, ` +
+        `but the cluster has already seen start number ${before.bootNumber} from another copy. Start the newest copy, or start this node with an empty directory`,
     );
   if (knowsStart(state, { instanceId, addresses, versions, profile })) return { state, nodeId: known.id };
   const nodes = state.nodes.map((node) => (node === known ? { ...known, addresses, versions } : node));
@@ -160,7 +160,7 @@ export function refusalToForget(state: MetaState, id: NodeId): string | null {
   if (node === undefined) return noSuchNode(state, id);
   // A removed node is remembered so that it is rejected if it returns. A draining node leaves through a plan instead.
   if (id === FIRST_NODE || node.state === 'removed' || node.state === 'draining')
-    return `node ${id} must be remembered`;
+    return `node ${id} can't be dropped from the member list because it is ${id === FIRST_NODE ? 'the bootstrap node' : node.state}`;
   const group = groupOn(state, id);
   if (group !== null) return `node ${id} has a replica of group ${group}`;
   const isNamed = state.plans.some(

@@ -137,8 +137,8 @@ export function joinRefusal(
   const who = nodeId === null ? `the new node at ${address}` : `node ${nodeId} (${address})`;
   const next =
     versions.max < clusterVersion
-      ? `start it with a build that supports ${clusterVersion}`
-      : `the cluster must be upgraded to ${versions.min} first`;
+      ? `start it with a build that supports version ${clusterVersion}`
+      : `the cluster must be upgraded to version ${versions.min} first`;
   return `the cluster is at version ${clusterVersion}, but ${who} supports ${describeVersions(versions)}; ${next}`;
 }
 

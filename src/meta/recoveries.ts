@@ -275,11 +275,11 @@ export function differencesBetween(lost: MetaState, kept: MetaState): string[] {
     .filter(({ instanceId }) => !kept.nodes.some((node) => node.instanceId === instanceId))
     .map(
       ({ id, addresses }) =>
-        `node ${id} (${addresses.grpc}) is unknown; start it with an empty data directory`,
+        `node ${id} (${addresses.grpc}) is no longer a member; start it with an empty data directory`,
     );
   const plans = lost.plans
     .filter(({ id, begunMs }) => !kept.plans.some((plan) => plan.id === id && plan.begunMs === begunMs))
-    .map(({ id, kind }) => `plan ${id} (${kind}) is unknown`);
+    .map(({ id, kind }) => `plan ${id} (${kind}) is lost`);
   const all = [...settings, ...nodes, ...plans];
   return all.length <= NAMED_MAX ? all : [...all.slice(0, NAMED_MAX), `and ${all.length - NAMED_MAX} more`];
 }

@@ -12,7 +12,7 @@
  * Throughout, the node forwards new commands to the new leaders. Each step has its own time limit, and
  * `shutdown.timeoutMs` limits the total. After that, the caller closes whatever is left.
  */
-import { ByteWriter, type MonoMs, type NodeId } from '../base/index.js';
+import { ByteWriter, type MonoMs, type NodeId, numbered } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
 import type { ForwardServer, Gateway } from '../gateway/index.js';
 import { encodeLeaving } from '../codec/index.js';
@@ -219,7 +219,7 @@ export class GracefulShutdown {
       logger.warn('this node is needed for a quorum; waiting for other replicas before shutting down', {
         reasons: describeRisks(this.risks),
         waitMsMax: Math.round(leftMs),
-        next: `start node ${this.risks.waitingFor.join(', ')}, or send a second signal to stop now`,
+        next: `start ${numbered('node', this.risks.waitingFor)}, or send a second signal to stop now`,
       });
     }
     if (nowMs < this.nextCheckMs) return true;

@@ -102,10 +102,14 @@ export function followCluster(
     try {
       const from = new BulkClient(client);
       if (from.clusterId === bulk.clusterId)
-        throw usageError('a cluster cannot follow itself', 'select the copy with --context or --endpoint');
+        throw usageError(
+          'a cluster cannot follow itself',
+          'select the destination cluster with --context or --endpoint',
+        );
       const note = notesTo(onProgress);
       const source = new ClusterSource({ bulk: from, sleep: admin.ports.sleep, note });
-      const advice = 'check that you selected the copy and not the source; --replace deletes its keys';
+      const advice =
+        'check that you selected the destination cluster and not the source; --replace deletes the keys in the destination';
       const deps = { admin, bulk, source, tally: new Tally(undefined, note), onProgress };
       return await follow(deps, { ...options, ...claimOptionsOf(options), advice });
     } finally {

@@ -2,7 +2,7 @@
  * Pure functions that find a cluster's problems from one node's response. The command line, `quorate doctor` and the
  * web console share them.
  */
-import { hasSlots } from '../base/index.js';
+import { hasSlots, numbered } from '../base/index.js';
 import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../ports/index.js';
 import { count, rangesText } from './text.js';
 
@@ -168,6 +168,6 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
   return {
     headline: `${state}: ${down.length} of ${count(members, 'node')} ${down.length === 1 ? 'is' : 'are'} down`,
     effect,
-    next: `restart node ${down.join(', ')}, or restore network connectivity. If the nodes are permanently lost, \`quorate doctor\` shows how to recover`,
+    next: `restart ${numbered('node', down)}, or restore network connectivity. If the nodes are permanently lost, \`quorate doctor\` shows how to recover`,
   };
 }

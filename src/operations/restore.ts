@@ -247,7 +247,7 @@ function requireObviousChoice(
   if (others.length === 0) return;
   const why = `is from cluster ${newest.clusterId}, and there are also backups from other clusters`;
   if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
-  note(`${subject}, ${why}; use --backup ID to choose one of those`);
+  note(`${subject}, ${why}; use --backup ID to restore one of those instead`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {

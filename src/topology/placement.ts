@@ -488,12 +488,12 @@ function placementProblems(
   if (machines < replicas) {
     const taker = machines < root.acceptingNodes ? 'machine' : 'node';
     problems.push(
-      `each shard should have ${count(replicas, 'replica')}, but only ${count(machines, `${taker} accepts`, `${taker}s accept`)} replicas`,
+      `each shard should have ${count(replicas, 'replica')}, but only ${count(machines, `${taker} accepts`, `${taker}s accept`)} replicas; add ${taker}s, or lower the replicas setting`,
     );
   }
   for (const { id, count: shards } of stuck) {
     problems.push(
-      `node ${id} is leaving, but no other node can take its replicas of ${count(shards, 'shard')}`,
+      `node ${id} is leaving, but no other node can take its replicas of ${count(shards, 'shard')}; add a node`,
     );
   }
   const domain = widestWithParts(root);
@@ -503,7 +503,7 @@ function placementProblems(
       .map(({ name }) => name);
     const shown = names.length > NAMES_MAX ? [...names.slice(0, NAMES_MAX), '…'] : names;
     problems.push(
-      `${replicas} replicas of each shard share ${count(domain.acceptingParts, 'failure domain')} (${shown.join(', ')})`,
+      `${replicas} replicas of each shard share ${count(domain.acceptingParts, 'failure domain')} (${shown.join(', ')}); add nodes in another failure domain`,
     );
   }
   return problems;

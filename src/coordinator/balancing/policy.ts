@@ -263,7 +263,7 @@ export class BalancePolicy {
 
   private release({ state, settings }: Round): BalanceDecision | null {
     if (!areLeadersByLoad(state) || this.light.lengthMs < QUIET_WINDOWS * settings.loadWindowMs) return null;
-    const text = `spreading leaders by count again: no node has served ${rate(settings.loadMin / 2)} for a long time`;
+    const text = `giving each node an equal number of leaders again: no node has served ${rate(settings.loadMin / 2)} for a long time`;
     return { kind: 'release', shard: 0, text };
   }
 }
@@ -329,7 +329,7 @@ function splitForEmptyNodes(round: Round): BalanceDecision | null {
   if (!shards.some((shard) => isBusy(shard) || isLarge(shard))) return null;
   const node = nodesForNewShard(state, facts).find((id) => empty.includes(id));
   if (node === undefined) return null;
-  const why = `node ${node} has no replica`;
+  const why = `node ${node} holds no shards`;
   return (
     splitFirst(round, shards.filter(isBusy).sort(busierFirst), ({ load, usage }) => ({
       point: usage.byLoad,

@@ -250,7 +250,7 @@ export class Attempt {
     if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
       return this.end(
         'abort',
-        'the target has no memory for the keys; its nodes must be up and have memory to spare',
+        'the target shard has no memory for the keys; its nodes must be up and have memory to spare',
       );
     const isPaused = !isRunning || lacksMemory;
     const round = Array.from(
@@ -297,7 +297,7 @@ export class Attempt {
     this.sealedAtMs = this.ports.monoMs();
     const { sealedMsMax } = this;
     const step = sealedMsMax < SEALED_MS_MAX ? 'attempt' : 'abort';
-    this.after(sealedMsMax, () => this.end(step, `the last step took over ${sealedMsMax} ms`));
+    this.after(sealedMsMax, () => this.end(step, `the last step took longer than ${sealedMsMax} ms`));
     const w = new ByteWriter(16);
     encodeSeal(w, this.epoch, this.maySeparate);
     forAll(

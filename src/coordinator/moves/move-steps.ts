@@ -7,7 +7,7 @@
  * replica's node is ordered to create the replica's successor, repeatedly until the meta group has recorded the
  * successor.
  */
-import { type NodeId, type ReplicaId, must } from '../../base/index.js';
+import { type NodeId, type ReplicaId, must, numbered } from '../../base/index.js';
 import {
   type GroupMembers,
   type MetaNode,
@@ -188,7 +188,10 @@ export function cleanUp(move: Move, { gone, isAlive, isOverdue }: MoveFacts): St
   const placement = move.drop.find(({ node }) => !gone.has(node) && isAlive(node));
   if (placement !== undefined && !isOverdue) return { kind: 'ask_gone', placement };
   const left = move.drop.filter(({ node }) => !gone.has(node)).map(({ node }) => node);
-  const note = left.length === 0 ? '' : `node ${left.join(', ')} will delete its copy when it can`;
+  const note =
+    left.length === 0
+      ? ''
+      : `${numbered('node', left)} will delete ${left.length === 1 ? 'its copy' : 'their copies'} later`;
   return advance('done', [], note);
 }
 
@@ -238,7 +241,7 @@ function refusedBy({ add }: Move, learners: readonly CatchUp[]): string | null {
 
 function downNote({ add }: Move, { isAlive }: Pick<MoveFacts, 'isAlive'>): string {
   const down = add.filter(({ node }) => !isAlive(node)).map(({ node }) => node);
-  return `node ${down.join(', ')} isn't responding`;
+  return `${numbered('node', down)} ${down.length === 1 ? "isn't" : "aren't"} responding`;
 }
 
 /** Also compares the node, because the id may have been given to a replica on another node. */

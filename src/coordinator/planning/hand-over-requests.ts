@@ -15,6 +15,7 @@ import {
   type NodeId,
   type Slot,
   type SlotRange,
+  numbered,
 } from '../../base/index.js';
 import {
   describeSlots,
@@ -148,7 +149,7 @@ function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly Node
   const shard = { id: nextShardIdOf(state), nodes };
   const [move] = planRelocations(placementNodes(state, facts), [shard], wanted, 'needed').relocations;
   if (move?.reason !== 'two replicas in one failure domain') return null;
-  const message = `node ${move.drop.join(', ')} shares a failure domain with another of these nodes; use node ${move.add.join(', ')} instead`;
+  const message = `${numbered('node', move.drop)} would share a failure domain with another replica of the new shard; use ${numbered('node', move.add)} instead`;
   return { code: 'REFUSED', message };
 }
 

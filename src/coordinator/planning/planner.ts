@@ -120,7 +120,7 @@ export function movesToEmpty(
     moves.push(moveOf(state, meta.relocation, meta.staysLearner));
   const isInMeta = state.metaGroup.replicas.some((replica) => replica.node === node);
   const isMetaStuck = isInMeta && meta === null && !openMoves(state).has(META_GROUP);
-  const stuck = `node ${node} is leaving, but no other node can take its meta group replica`;
+  const stuck = `node ${node} is leaving, but no other node can take its meta group replica; add a node`;
   return {
     moves: moves.filter((move) => move !== null),
     problems: isMetaStuck ? [...problems, stuck] : problems,

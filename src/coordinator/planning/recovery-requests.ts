@@ -181,8 +181,8 @@ export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportO
   const blocking = unknown.find(({ node }) => !withoutNodes.includes(node));
   if (blocking !== undefined) {
     return refuse(
-      `${blocking.name} ${whyUnknown(blocking.report)}. Try again when it has halted too. ` +
-        `If it never will, abandon it with --without-node ${blocking.node}`,
+      `${blocking.name} ${whyUnknown(blocking.report)}. Try again when this replica has halted too. ` +
+        `If it never halts, abandon it with --without-node ${blocking.node}`,
     );
   }
   const voters = all.filter(({ isLearner }) => !isLearner);

@@ -294,7 +294,11 @@ function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'t
   }
   leaderTransfers.watch(replica, Infinity, ({ isDone, tookMs }) => {
     if (isDone) reply(null, { leader: replica.leaderNode, tookMs });
-    else reply({ code: 'UNAVAILABLE', message: `replica ${to} didn't take over ${group} in time` }, null);
+    else
+      reply(
+        { code: 'UNAVAILABLE', message: `replica ${to} didn't become the leader of ${group} in time` },
+        null,
+      );
   });
 }
 

@@ -289,7 +289,8 @@ export class Orders {
     if (to === 0) return refuse('UNAVAILABLE', 'has no other replica that can become leader right now');
     transfers.watch(replica, pauseMsMax, ({ isDone, hasPaused, pausedMs }) => {
       if (isDone) this.answer(replica, pausedMs, reply);
-      else if (hasPaused) refuse('TARGET_TOO_SLOW', `wasn't taken over by replica ${to} in time`);
+      else if (hasPaused)
+        refuse('TARGET_TOO_SLOW', `couldn't transfer its leadership to replica ${to} in time`);
       else refuse('UNAVAILABLE', `keeps its leader because replica ${to} didn't catch up in time`);
     });
   }

@@ -114,7 +114,7 @@ export class SelfRemoval {
     administration.manage({ action: 'remove', node: nodeId, dryRun: false, forwarded: false }, (failure) => {
       const reason = failure?.message ?? '';
       if (reason !== '' && reason !== this.lastRefusal)
-        logger.info("this surplus process can't leave the cluster yet", { reason });
+        logger.info("this process is no longer needed, but can't leave the cluster yet", { reason });
       this.lastRefusal = reason;
     });
   }

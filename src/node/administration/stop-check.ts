@@ -3,7 +3,7 @@
  * queries the nodes directly, so it works without a coordinator. Used by `quorate node can-stop` and by graceful
  * shutdown.
  */
-import { machineOf, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
+import { machineOf, type GroupId, type NodeId, type ReplicaId, numbered } from '../../base/index.js';
 import type { ControlClient } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import type { NodeStatus } from '../api.js';
@@ -73,7 +73,7 @@ export function findStopRisks(
 export function describeRisks({ lastQuorum, unreplicated, unavailable, waitingFor }: StopRisks): string[] {
   const reason = (groups: readonly GroupId[], text: string): string[] =>
     groups.length === 0 ? [] : [`${text}: ${nameGroups(groups).join(', ')}`];
-  const others = `node ${waitingFor.join(', ')}`;
+  const others = numbered('node', waitingFor);
   return [
     ...reason(lastQuorum, `the node is needed for a quorum while replicas on ${others} are unavailable`),
     ...reason(unreplicated, 'there are too few replicas to keep a quorum without the node'),

@@ -177,7 +177,7 @@ export class RestoreService {
     const { restore } = this;
     const needsRestore = action !== 'count' || request.restore !== '';
     if (needsRestore && restore?.id !== request.restore)
-      return reply({ code: 'STALE_MAP', message: `node ${host.nodeId} does not know this restore` }, null);
+      return reply({ code: 'STALE_MAP', message: `node ${host.nodeId} has no record of this restore` }, null);
     if (action === 'count' || action === 'count_persistent') {
       return catchUp(replica, timers, (failure) =>
         reply(failure, failure === null ? { keys: countKeys(replica, action === 'count') } : null),

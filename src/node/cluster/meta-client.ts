@@ -210,11 +210,14 @@ export function logLostHistory(replica: Replica, state: MetaState, logger: Logge
   if (replica.group !== META_GROUP || !(replica.machine instanceof MetaMachine)) return;
   const own = historyOf({ configurationVersion: replica.configuration.version });
   if (own === 0 || !hasOlderHistory(replica, state)) return;
-  logger.warn('the meta group was recovered on two nodes; this node is discarding its version', {
-    history: own,
-    wins: historyOf(state.metaGroup),
-    lost: differencesBetween(replica.machine.state, state),
-  });
+  logger.warn(
+    'the meta group was recovered on two nodes; this node is discarding its copy of the cluster state',
+    {
+      history: own,
+      wins: historyOf(state.metaGroup),
+      lost: differencesBetween(replica.machine.state, state),
+    },
+  );
 }
 
 function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): boolean {

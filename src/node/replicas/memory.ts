@@ -172,7 +172,7 @@ export class Memory {
     const { evictionPolicy } = this.settings;
     this.settings = clusterSettingsOf(state);
     if (this.settings.evictionPolicy !== evictionPolicy) {
-      this.deps.logger.info('eviction policy', { policy: this.settings.evictionPolicy });
+      this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
       for (const replica of this.deps.host.all()) this.configure(replica.machine);
     }
     if (this.shares !== state.shares) {

@@ -88,7 +88,7 @@ export class PowerLoss {
       if (replica === null || replica.suspect !== null) continue;
       const { homes } = replica.configuration;
       if (homes.some(({ node, replica: id }) => node === host.nodeId && id > replica.id))
-        replica.markSuspect('it was replaced by a successor after a power loss');
+        replica.markSuspect('it was replaced by a new replica after a power loss');
     }
   }
 

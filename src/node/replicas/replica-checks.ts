@@ -313,7 +313,10 @@ export class ReplicaChecks {
     const recent = (this.fencedAtMs.get(group) ?? []).filter((atMs) => nowMs - atMs < FENCES_WINDOW_MS);
     if (recent.length >= FENCES_MAX) {
       if (!this.spared.has(replica))
-        logger.error("the replica was fenced too often and won't be rebuilt again", { group, reason });
+        logger.error("the replica has needed too many rebuilds and won't be rebuilt again", {
+          group,
+          reason,
+        });
       this.spared.add(replica);
       return false;
     }

@@ -93,10 +93,11 @@ export class ShardVerifier {
         if (tag === Tag.int) done(null, { index: r.u64(), members: membersOf(replica) });
         else {
           const code = tag === Tag.failed ? reasonFromNumber(r.u8()) : 'INTERNAL';
-          done({ code, message: 'the mark was not applied' }, null);
+          done({ code, message: 'the log entry that starts the verification was not applied' }, null);
         }
       },
-      onRefused: (_token, reason) => done({ code: reason, message: 'the mark was not appended' }, null),
+      onRefused: (_token, reason) =>
+        done({ code: reason, message: 'the log entry that starts the verification was rejected' }, null),
     };
     replica.submitWrite(command.buffer, 0, command.length, sink, 0);
   }
@@ -179,7 +180,11 @@ function verdictOn({ member, failure, audit }: Answered, usual: string): Replica
     return { ...known, verdict: 'corrupt', detail: 'its data in memory is corrupt' };
   }
   if (hash === '') {
-    return { ...known, verdict: 'unreachable', detail: 'it no longer had its hash at the mark; try again' };
+    return {
+      ...known,
+      verdict: 'unreachable',
+      detail: 'it no longer had its hash for the log index being compared; try again',
+    };
   }
   if (hash !== usual)
     return { ...known, verdict: 'differs', detail: 'its state differs from most other replicas' };

@@ -272,7 +272,9 @@ export class UninitializedNode {
         else if (this.pendingInit !== null && initiator.instanceId > this.deps.self.instanceId) {
           refuse('it is creating a cluster itself');
         } else if (this.claimedByOther(initiator)) {
-          refuse(`it is claimed by ${this.claim?.initiator.addresses.grpc ?? 'another init'}`);
+          refuse(
+            `it is reserved for a cluster that ${this.claim?.initiator.addresses.grpc ?? 'another node'} is creating`,
+          );
         } else {
           this.failInit('ALREADY_INITIALIZED', `an init at ${initiator.addresses.grpc} started first`);
           this.claim = { initiator, atMs: this.deps.clock.monoMs() };
@@ -293,7 +295,7 @@ export class UninitializedNode {
           return;
         }
         if (this.over || this.claimedByOther(initiator) || this.pendingInit?.decided === true)
-          return refuse('it is claimed by another init');
+          return refuse('it is reserved for a cluster that another node is creating');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
       }
@@ -379,7 +381,10 @@ export class UninitializedNode {
     const enough = machines >= request.replicas;
     if (this.claimedByOther(this.deps.self)) {
       if (timeUp)
-        this.failInit('ALREADY_INITIALIZED', 'another init claimed this node; try again to see its outcome');
+        this.failInit(
+          'ALREADY_INITIALIZED',
+          'another node is creating a cluster that includes this node; try again to see whether it succeeded',
+        );
       else this.deps.timers.after(HELLO_MS, () => this.tryBootstrap());
       return;
     }

@@ -4,7 +4,7 @@
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
-import { equalBytes, toHex, type Fatal, type NodeId } from '../../base/index.js';
+import { equalBytes, toHex, type Fatal, type NodeId, numbered } from '../../base/index.js';
 import { SECRET_KEY_BYTES } from '../../codec/index.js';
 import type { ClusterSecret, NodeAuthenticator, SecretStage } from '../../ports/index.js';
 import { readSecretFile, writeSecretFile } from '../../storage/index.js';
@@ -84,7 +84,7 @@ export class SecretKeeper {
     const stage = this.#secret?.stage;
     if (stage === 'agreed' || this.rounds < QUIET_ROUNDS || this.silent.length === 0) return refusals;
     if (refusals.length > 0) return refusals;
-    const next = `waiting for node ${this.silent.join(', ')}, which must respond or be removed`;
+    const next = `waiting for ${numbered('node', this.silent)}, which must respond or be removed`;
     return [...refusals, `the nodes haven't agreed on the cluster secret yet: ${next}`];
   }
 

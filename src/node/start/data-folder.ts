@@ -34,7 +34,6 @@ export class DataFolder {
     const folder = settings.data;
     const disk = settings.storage === 'memory' ? NO_RESERVE : settings.disk;
     this.space = new DiskGuard({ folder, files, timers, logger, metrics, ...disk }, (state) => {
-      logger.warn('disk space', { state, freeBytes: this.space.freeBytes });
       if (state === 'low') onLow();
     });
     metrics.gaugeValue(

@@ -83,9 +83,14 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     return done(refusal(`${folder} belongs to a node that isn't a member of a cluster`), null);
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
-  const holders = state.metaGroup.replicas.map(({ node }) => node).join(', ');
+  const holders = state.metaGroup.replicas.map(({ node }) => node);
   if (group === undefined)
-    return done(refusal(`node ${nodeId} has no copy of the cluster state; nodes ${holders} had one`), null);
+    return done(
+      refusal(
+        `node ${nodeId} has no copy of the cluster state; use a node that had a copy: ${holders.join(', ')}`,
+      ),
+      null,
+    );
   const { configuration } = group;
   const { voters, outgoing } = configuration;
   if (voters.length === 1 && voters[0] === group.replica && outgoing.length === 0)
@@ -101,7 +106,12 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     const quorum = quorumOf(members);
     if (quorum !== null) {
       const names = quorum.map(({ name }) => name).join(', ');
-      done(refusal(`the meta group will have a majority once node ${nodeId} is started: ${names}`), null);
+      done(
+        refusal(
+          `no recovery is needed, because the meta group will have a majority once node ${nodeId} is started: ${names}`,
+        ),
+        null,
+      );
       return;
     }
     const later = found.find(({ report }) => isLater(report.version, configuration.version));

@@ -1,5 +1,5 @@
 /** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
-import { META_GROUP, type NodeId } from '../../base/index.js';
+import { META_GROUP, type NodeId, numbered } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards, namesOf } from '../health.js';
 import { parseStatus } from '../node-status.js';
@@ -136,14 +136,14 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
       if (value !== undefined) nodesByValue.set(value, [...(nodesByValue.get(value) ?? []), id]);
     }
     if (nodesByValue.size < 2) return [];
-    const values = [...nodesByValue].map(([value, ids]) => `${value} on node ${ids.join(', ')}`);
+    const values = [...nodesByValue].map(([value, ids]) => `${value} on ${numbered('node', ids)}`);
     return [`\`${name}\` is ${values.join(' and ')}`];
   });
   if (unequal.length === 0) return [];
   const what = unequal.join('; ');
   if (reports.every(({ settings }) => settings['reads'] !== 'lease')) {
     const next =
-      'restart the nodes one at a time with the same value, before you use --reads lease on any of them';
+      'restart the nodes one at a time with matching settings, before you use --reads lease on any of them';
     return [
       notice('settings_differ', `nodes differ in settings that must match for lease reads: ${what}`, next),
     ];
@@ -171,7 +171,7 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   }
   if (reportedBy.size < 2) return [];
   const reports = [...reportedBy].map(
-    ([coordinator, ids]) => `node ${coordinator} according to node ${ids.join(', ')}`,
+    ([coordinator, ids]) => `node ${coordinator} according to ${numbered('node', ids)}`,
   );
   const leading = [...reportedBy].filter(([coordinator, ids]) => ids.includes(coordinator)).map(([id]) => id);
   if (leading.length < 2) {

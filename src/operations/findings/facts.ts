@@ -1,7 +1,7 @@
 /**
  * Collects the facts that `quorate doctor` evaluates: the coordinator's response, and every node's status and metrics.
  */
-import { QuorateError, type NodeId, type SlotRange } from '../../base/index.js';
+import { QuorateError, type NodeId, type SlotRange, numbered } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse, StuckTransaction } from '../../ports/index.js';
 import { orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
@@ -115,5 +115,8 @@ export function isExpectedNode({ id, status }: NodeFacts, clusterId: string): bo
 
 /** `node 2, 3` */
 export function nodesText(ids: readonly NodeId[]): string {
-  return `node ${[...ids].sort((a, b) => a - b).join(', ')}`;
+  return numbered(
+    'node',
+    [...ids].sort((a, b) => a - b),
+  );
 }

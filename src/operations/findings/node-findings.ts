@@ -119,7 +119,7 @@ function checkClock(id: number, metrics: MetricsPage): Finding[] {
   return [
     problem(
       'clock_skew',
-      `node ${id}: its clock is ${off}; beyond 500 ms, it can't be a leader`,
+      `node ${id}: its clock is ${off}; a node whose clock is off by more than 500 ms can't be a leader`,
       'fix time synchronization on its machine',
       'chronyc tracking',
     ),
@@ -241,13 +241,13 @@ function* checkDisk(
   if (free < reserve)
     yield problem(
       'disk_full',
-      `node ${id} is rejecting writes: ${space}, and it reserves ${bytesText(reserve)}`,
+      `node ${id} is rejecting writes: ${space}, which is less than its reserve of ${bytesText(reserve)}`,
       more,
     );
   else if (free < 2 * reserve) {
     yield problem(
       'disk_nearly_full',
-      `node ${id}: ${space}; it rejects writes below ${bytesText(reserve)}`,
+      `node ${id}: ${space}; it will reject writes when less than ${bytesText(reserve)} is free`,
       'free up or add disk space',
     );
   }

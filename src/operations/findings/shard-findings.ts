@@ -96,8 +96,8 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
       voters.length === 2 &&
       replicas.some(({ halt, replica }) => halt !== undefined && voters.includes(replica));
     const remedy = isStuck
-      ? `but a shard with two replicas can't rebuild one: restart ${where} with a fixed build`
-      : 'and the halted ones are rebuilt from it while a majority is up';
+      ? `but a shard with only two replicas can't rebuild the halted replica: restart ${where} with a fixed build`
+      : 'and the halted replicas are rebuilt from it as long as a majority is up';
     return [problem('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
   }
   const down = `${what}, and the shard is unavailable`;
@@ -126,7 +126,7 @@ function withoutMajority(
     return problem(
       'shards_lost',
       what,
-      `${nodesText(running)} is running; restore the other nodes' connectivity to it, which loses no data`,
+      `${nodesText(running)} ${running.length === 1 ? 'is' : 'are'} running, but unreachable from the other nodes; restore connectivity, which loses no data`,
     );
   const commands = recoveries(lost, nodes);
   const again = `restart ${nodesText(away)}, which loses no data`;
@@ -134,7 +134,7 @@ function withoutMajority(
   return problem(
     'shards_lost',
     what,
-    `${again}. Only if they are permanently lost, check what a recovery would lose`,
+    `${again}. Only if ${away.length === 1 ? 'it is' : 'they are'} permanently lost, check what a recovery would lose`,
     ...commands,
   );
 }

@@ -1,4 +1,5 @@
 /** Findings about how the cluster is used: access, backups, prefix rules and transactions. */
+import { numbered } from '../../base/index.js';
 import type { StuckTransaction } from '../../ports/index.js';
 import { lineOf } from '../bytes-text.js';
 import { continueRestore, describeRestore, DOWNLOADED } from '../health.js';
@@ -26,14 +27,14 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   const listeners = (kind: 'openListeners' | 'plainListeners'): string => {
     const having = reports.filter((report) => report[kind].length > 0);
     const names = new Set(having.flatMap((report) => report[kind]));
-    return having.length === 0 ? '' : `${[...names].join(', ')} of ${nodesText(having.map(({ id }) => id))}`;
+    return having.length === 0 ? '' : `${[...names].join(', ')} on ${nodesText(having.map(({ id }) => id))}`;
   };
   const [open, plain] = [listeners('openListeners'), listeners('plainListeners')];
   const found: Finding[] = [];
   const what =
     open === ''
       ? "the cluster has users, but clients on the nodes' own machines can connect without logging in"
-      : `other machines can connect without logging in to ${open}`;
+      : `other machines can connect to ${open} without logging in`;
   if (reports.some(({ hasUsers, isOpen }) => hasUsers && isOpen)) {
     found.push(notice('login_optional', what, 'once all clients log in, disable anonymous access', CLOSE));
   } else if (open !== '') {
@@ -43,7 +44,7 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   if (plain !== '') {
     const next =
       'give the nodes certificates, and restart them one by one (docs/operations/security.md#enable-tls-without-downtime)';
-    found.push(notice('tls_off', `other machines can connect without TLS to ${plain}`, next));
+    found.push(notice('tls_off', `other machines can connect to ${plain} without TLS`, next));
   }
   for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {
     const next = 'restart it without auth.recovery';
@@ -166,9 +167,9 @@ export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
       .filter((node) => cluster?.nodes.find(({ id }) => id === node)?.isAlive !== true);
     const isLost = away.length > 0 && 2 * away.length >= voters.length;
     const what =
-      `transactions have kept keys in shard ${shards.join(', ')} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
+      `transactions have kept keys in ${numbered('shard', shards)} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
       `and commands on them fail with TRYAGAIN: ${lockedKeysText(parts)}. ` +
-      `Only shard ${home} knows whether they committed, and ${isLost ? 'it has lost quorum' : "it isn't responding"}`;
+      `Only shard ${home} knows whether the transactions committed, and ${isLost ? 'it has lost quorum' : "it isn't responding"}`;
     const next = isLost
       ? `restart ${nodesText(away)}, which releases the locks and loses no data. If that is impossible, running \`quorate shard recover\` on shard ${home} also releases them, but may leave a transaction half applied. To see its replicas`
       : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;

@@ -160,7 +160,7 @@ it(
     ]);
     expect(await refusedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
       new RegExp(
-        `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${CURRENT}; start it with a build that supports ${NEXT_VERSION}`,
+        `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${CURRENT}; start it with a build that supports version ${NEXT_VERSION}`,
       ),
     );
     await restartWith(second, newer);

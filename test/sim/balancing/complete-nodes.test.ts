@@ -100,7 +100,7 @@ test('one shard spreads to added nodes because of its size, and merges back once
   expect(world.shards).toHaveLength(1);
   expect(world.contents(keys)).toBe(rest);
   expect(world.decisions()).toEqual([
-    expect.stringMatching(/^splitting shard 1 at slot \d+: it holds 39\d KiB, and node 4 has no replica$/),
+    expect.stringMatching(/^splitting shard 1 at slot \d+: it holds 39\d KiB, and node 4 holds no shards$/),
     expect.stringMatching(/^merging shard \d into shard \d: together they hold 10 KiB and serve 0 ops\/s$/),
   ]);
 });

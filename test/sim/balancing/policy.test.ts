@@ -42,7 +42,9 @@ test('leaders are spread by count again after an hour of light load, or when bal
     model.setLoad(() => 0);
     expect(model.run(55)).toEqual([]);
     if (isTurnedOff) model.apply(encodeSetting('balance.load', 'off'));
-    expect(model.run(isTurnedOff ? 1 : 10)).toEqual([expect.stringMatching(/^spreading leaders by count/)]);
+    expect(model.run(isTurnedOff ? 1 : 10)).toEqual([
+      expect.stringMatching(/^giving each node an equal number of leaders/),
+    ]);
     expect(areLeadersByLoad(model.state)).toBe(false);
     model.setShardLoads(() => 1);
     expect(model.deviation()).toBeLessThan(0.01);

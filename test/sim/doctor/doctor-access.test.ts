@@ -9,7 +9,9 @@ test('finding no_users, login_optional, tls_off: the cluster is secured step by 
   world.accepted.clear();
   vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
   const open = await world.find('no_users');
-  expect(open.what).toBe('other machines can connect without logging in to grpc, resp, http of node 1, 2, 3');
+  expect(open.what).toBe(
+    'other machines can connect to grpc, resp, http on nodes 1, 2, 3 without logging in',
+  );
   await world.follow(open);
   await world.follow(await world.find('login_optional'));
   world.run(1_000);

@@ -45,7 +45,7 @@ test('finding replicas_halted: no replica can apply a request, and it is skipped
   expect(status.out).toMatch(/^Partly unavailable: no working leader for 1 of 3 shards/);
 
   const finding = await world.find('replicas_halted');
-  expect(finding.what).toContain(`shard 1: applying entry ${index} failed on node 1, 2, 3`);
+  expect(finding.what).toContain(`shard 1: applying entry ${index} failed on nodes 1, 2, 3`);
   await world.follow(finding);
   await world.follow(finding);
   untilHealthy(world);

@@ -32,7 +32,7 @@ test('finding meta_group_lost: the nodes are started again, and nothing is lost'
   expect(await world.commands()).not.toMatch(/recover|node remove/);
   const { next } = await world.find('meta_group_lost');
   expect(next).toMatch(
-    /^restart node 2, 3 .* loses no data\. Only if they are permanently lost, stop node 1/,
+    /^restart nodes 2, 3 .* loses no data\. Only if they are permanently lost, stop node 1/,
   );
   for (const machine of others) world.cluster.start(machine);
   await world.untilGone();
@@ -78,7 +78,7 @@ test('finding shards_lost: the nodes are restarted, and no suggested command wou
   const gone = loseMajority(world, 1);
   const { next } = await world.find('shards_lost');
   expect(next).toMatch(
-    /^restart node [\d, ]+, which loses no data\. Only if they are permanently lost, check what a recovery would lose$/,
+    /^restart nodes [\d, ]+, which loses no data\. Only if they are permanently lost, check what a recovery would lose$/,
   );
   const away = (await world.examine())?.filter(({ kind }) => kind === 'node_down');
   expect(away?.map(({ commands }) => commands)).toEqual([[], []]);

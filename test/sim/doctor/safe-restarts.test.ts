@@ -128,7 +128,7 @@ test('with two of three nodes down, status and doctor report the outage first', 
     world.run(1_000 + waitMs);
     const { code, out } = await typeAt(world, first, 'status');
     expect([code, out]).toEqual([1, expect.stringMatching(/^Unavailable: 2 of 3 nodes are down\n/)]);
-    expect(out).toContain('next: restart node 2, 3,');
+    expect(out).toContain('next: restart nodes 2, 3,');
     expect(out).not.toContain('candidate');
   }
   expect((await typeAt(world, first, 'doctor')).out).toMatch(/^Unavailable: 2 of 3 nodes are down/);

@@ -46,7 +46,7 @@ test('E140 one of two independent recoveries steps down and reports what is lost
     const lost = (): string[] =>
       [one, two]
         .map(({ log }) => log.tail().join('\n'))
-        .filter((lines) => lines.includes('this node is discarding its version'));
+        .filter((lines) => lines.includes('this node is discarding its copy of the cluster state'));
     world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
     expect(lost()).toHaveLength(1);
     expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is now [78]00000/);

@@ -85,7 +85,7 @@ describe('the cluster', () => {
   it('distinguishes a running node with a broken connection from a dead one', () => {
     const deaf = makeNode(2, { unreachableFrom: [1, 3] });
     const facts = makeFacts('', { cluster: makeCluster({ nodes: [makeNode(1), deaf, makeNode(3)] }) });
-    expect(found(facts)).toEqual(["problem: node 2 is running, but node 1, 3 can't reach it"]);
+    expect(found(facts)).toEqual(["problem: node 2 is running, but nodes 1, 3 can't reach it"]);
     const missed = makeNode(2, { isAlive: false });
     const cluster = makeCluster({ nodes: [makeNode(1), missed, makeNode(3)], coordinator: 3 });
     expect(found(makeFacts('', { cluster }))).toContain(
@@ -120,7 +120,7 @@ describe('the cluster', () => {
     const lost = makeCluster({ nodes: [1, 2, 3].map((id) => makeNode(id, { isAlive: id === 1 })) });
     for (const cluster of [null, lost])
       expect(found({ ...facts, cluster, nodes: silent(facts, 2, 3) })).toEqual([
-        'problem: most replicas of the meta group are down: no response from node 2, 3 | quorate recover-meta --data DIR',
+        'problem: most replicas of the meta group are down: no response from nodes 2, 3 | quorate recover-meta --data DIR',
       ]);
   });
 
@@ -136,7 +136,7 @@ describe('the cluster', () => {
     expect(said(1, 1, 0)).toEqual([]);
     expect(said(1, 2, 2)).toEqual([
       expect.stringMatching(
-        /^problem: node 1 and node 2 are both acting as coordinator.*node 2 according to node 2, 3/,
+        /^problem: node 1 and node 2 are both acting as coordinator.*node 2 according to nodes 2, 3/,
       ),
     ]);
     expect(said(1, 1, 2)).toEqual([
@@ -188,17 +188,17 @@ describe('node settings that must match for leases', () => {
   it('endanger reads when they differ and any node uses leases', () => {
     const danger = "problem: lease reads may be stale because the nodes' settings differ:";
     expect(said({ reads: 'lease' }, {}, { reads: 'lease' })).toEqual([
-      `${danger} \`reads\` is lease on node 1, 3 and quorum on node 2`,
+      `${danger} \`reads\` is lease on nodes 1, 3 and quorum on node 2`,
     ]);
     const slow = { reads: 'lease', tickMs: 100, electionTicks: 20 } as const;
     expect(said({ reads: 'lease' }, { reads: 'lease' }, slow)).toEqual([
-      `${danger} \`raft.tickMs\` is 50 on node 1, 2 and 100 on node 3; \`raft.electionTicks\` is 6 on node 1, 2 and 20 on node 3`,
+      `${danger} \`raft.tickMs\` is 50 on nodes 1, 2 and 100 on node 3; \`raft.electionTicks\` is 6 on nodes 1, 2 and 20 on node 3`,
     ]);
   });
 
   it('cause a notice if they differ without leases', () => {
     expect(said({}, { tickMs: 100 })).toEqual([
-      'notice: nodes differ in settings that must match for lease reads: `raft.tickMs` is 50 on node 1, 3 and 100 on node 2',
+      'notice: nodes differ in settings that must match for lease reads: `raft.tickMs` is 50 on nodes 1, 3 and 100 on node 2',
     ]);
   });
 });
@@ -207,11 +207,11 @@ describe('a node', () => {
   it.each([
     [
       'quorate_disk_free_bytes -950',
-      'problem: node 2 is rejecting writes: only 50 B of disk space is free, and it reserves 100 B',
+      'problem: node 2 is rejecting writes: only 50 B of disk space is free, which is less than its reserve of 100 B',
     ],
     [
       'quorate_disk_free_bytes -850',
-      'problem: node 2: only 150 B of disk space is free; it rejects writes below 100 B',
+      'problem: node 2: only 150 B of disk space is free; it will reject writes when less than 100 B is free',
     ],
     [
       'quorate_log_corrupt_records_total 1',

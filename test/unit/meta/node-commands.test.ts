@@ -85,7 +85,10 @@ it('E144 a node without replicas can be forgotten, unlike the first node, a node
     state,
     refusal: expect.stringMatching(/has a replica of group/) as string,
   });
-  expect(forget(1)).toMatchObject({ state, refusal: 'node 1 must be remembered' });
+  expect(forget(1)).toMatchObject({
+    state,
+    refusal: "node 1 can't be dropped from the member list because it is the bootstrap node",
+  });
   expect(forget(9).refusal).toMatch(/there is no node 9/);
   expect(register(after, 7, { bootNumber: 2, nonce: 'y' }).nodeId).toBe(5);
 });

@@ -87,9 +87,9 @@ describe('a node’s report of its versions', () => {
     const back = reports(state, 3, OLD);
     expect(back.state).toBe(state);
     expect(back.refusal).toMatch(
-      /node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports 2/,
+      /node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports version 2/,
     );
-    expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to 2 first/);
+    expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to version 2 first/);
   });
 
   it('E125 and a raise are ordered by the log, so in either order every node supports the version', () => {

@@ -173,9 +173,11 @@ it('a drain begins although a node that is needed for it is down, and the answer
   const world = new World(makeState(4));
   world.down.add(4);
   const problems = [
-    'each shard should have 3 replicas, but only 2 nodes accept replicas',
-    expect.stringMatching(/^node 3 is leaving, but no other node can take its replicas of 1 shard$/),
-    'node 3 is leaving, but no other node can take its meta group replica',
+    'each shard should have 3 replicas, but only 2 nodes accept replicas; add nodes, or lower the replicas setting',
+    expect.stringMatching(
+      /^node 3 is leaving, but no other node can take its replicas of 1 shard; add a node$/,
+    ),
+    'node 3 is leaving, but no other node can take its meta group replica; add a node',
     "node 4 is down and can't get replicas until it is back",
   ];
   expect(world.ask({ action: 'drain', node: 3 }, true)).toMatchObject({ plan: { id: 0 }, problems });
