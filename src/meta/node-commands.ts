@@ -99,8 +99,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     return refused(
       state,
       'OLD_DATA_DIRECTORY',
-      `this data directory is an old or duplicate copy of node ${known.id}'s data directory: this is its start number ${profile.bootNumber}, ` +
-        `but the cluster has already seen start number ${before.bootNumber} from another copy. Start the newest copy, or start this node with an empty directory`,
+      `this data directory is an old or duplicate copy of node ${known.id}'s: this is its boot number ${profile.bootNumber}, ` +
+        `but the cluster has seen boot number ${before.bootNumber}. Start the newest copy, or start this node with an empty directory`,
     );
   if (knowsStart(state, { instanceId, addresses, versions, profile })) return { state, nodeId: known.id };
   const nodes = state.nodes.map((node) => (node === known ? { ...known, addresses, versions } : node));

@@ -316,7 +316,7 @@ export class HandshakeGuard {
   private refuseOlder({ nodeId, bootNumber }: PeerIdentity, known: PeerStart): Verdict {
     const isLower = bootNumber < known.bootNumber;
     const why = isLower
-      ? `is using an outdated copy of its data directory (its start count is ${bootNumber}, but was already ${known.bootNumber})`
+      ? `is using an outdated copy of its data directory (its boot number is ${bootNumber}, but was already ${known.bootNumber})`
       : 'was started twice, from two copies of the same data directory';
     return this.refuse('OLD_DATA_DIRECTORY', `node ${nodeId} ${why}`);
   }
