@@ -1,5 +1,5 @@
 /**
- * The import rule, for dependency-cruiser: a folder imports only folders of a lower level, through their index.ts,
+ * The import rule, for dependency-cruiser: a directory imports only directories of a lower level, through their index.ts,
  * so that a circle can't be. The levels are the table of docs/architecture.md. test/structure/structure.test.ts holds
  * the tree to it, and proves on small breaking trees that each rule catches what it is for.
  */
@@ -43,47 +43,47 @@ const ONLY = {
 /** npm packages outside adapters/: who may use which. */
 const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] };
 
-/** Entries besides a folder's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
+/** Entries besides a directory's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
   '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk)|settings/(flags|rules))/index\\.ts$';
 
 /** Each operation is loaded only when it is needed, so `operations` has no index: its top-level files are its entries. */
 const OPERATIONS = '^src/operations/[^/]+\\.ts$';
 
-const folders = Object.keys(LEVELS);
+const directories = Object.keys(LEVELS);
 const anyOf = (names) => `^src/(${names.join('|')})/`;
 
-function notLower(folder) {
-  return folders.filter((other) => {
-    if (other === folder) return false;
-    if (other === 'ports' && (TYPES_OF_PORTS.includes(folder) || folder === 'settings')) return false;
-    return LEVELS[other] >= LEVELS[folder];
+function notLower(directory) {
+  return directories.filter((other) => {
+    if (other === directory) return false;
+    if (other === 'ports' && (TYPES_OF_PORTS.includes(directory) || directory === 'settings')) return false;
+    return LEVELS[other] >= LEVELS[directory];
   });
 }
 
-const levelRules = folders.map((folder) => ({
-  name: `lower-levels-only-${folder}`,
+const levelRules = directories.map((directory) => ({
+  name: `lower-levels-only-${directory}`,
   severity: 'error',
-  from: { path: anyOf([folder]) },
-  to: { path: anyOf(notLower(folder)) },
+  from: { path: anyOf([directory]) },
+  to: { path: anyOf(notLower(directory)) },
 }));
 
-const onlyRules = Object.entries(ONLY).map(([folder, allowed]) => ({
-  name: `sees-only-${folder}`,
+const onlyRules = Object.entries(ONLY).map(([directory, allowed]) => ({
+  name: `sees-only-${directory}`,
   severity: 'error',
-  from: { path: anyOf([folder]) },
-  to: { path: '^src/', pathNot: anyOf([...allowed, folder]) },
+  from: { path: anyOf([directory]) },
+  to: { path: '^src/', pathNot: anyOf([...allowed, directory]) },
 }));
 
-const packageRules = folders
-  .filter((folder) => folder !== 'adapters')
-  .map((folder) => ({
-    name: `packages-${folder}`,
+const packageRules = directories
+  .filter((directory) => directory !== 'adapters')
+  .map((directory) => ({
+    name: `packages-${directory}`,
     severity: 'error',
-    from: { path: anyOf([folder]) },
+    from: { path: anyOf([directory]) },
     to: {
       path: 'node_modules/',
-      ...(PACKAGES[folder] ? { pathNot: `node_modules/(${PACKAGES[folder].join('|')})/` } : {}),
+      ...(PACKAGES[directory] ? { pathNot: `node_modules/(${PACKAGES[directory].join('|')})/` } : {}),
     },
   }));
 
@@ -168,7 +168,7 @@ module.exports = {
     {
       name: 'every-folder-has-a-level',
       severity: 'error',
-      from: { path: '^src/[^/]+/', pathNot: anyOf(folders) },
+      from: { path: '^src/[^/]+/', pathNot: anyOf(directories) },
       to: {},
     },
     {

@@ -21,11 +21,11 @@ export async function runChaosCommand(
       // The nodes and commands that the harness starts must not inherit the user's settings, addresses or credentials.
       for (const name of Object.keys(process.env))
         if (name.startsWith('QUORATE_')) Reflect.deleteProperty(process.env, name);
-      return judged(await play(line, { program, command, print }), line.folder);
+      return judged(await play(line, { program, command, print }), line.directory);
     }
     const options = readRunningOptions(flags, drawSeed);
     const report = await playOnRunning(options, { endpoints, access, command, print });
-    return report === null ? { kind: 'interrupted' } : judged(report, options.folder);
+    return report === null ? { kind: 'interrupted' } : judged(report, options.directory);
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     return { kind: error instanceof UsageError ? 'usage' : 'failed', problem: error.message };
@@ -47,16 +47,16 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
     ),
     ...(['tier', 'secure'] as const).flatMap((name) => (flags[name] === true ? [`--${name}`] : [])),
   ];
-  const { options, folder } = readCommandLine(words, drawSeed) as CommandLine;
+  const { options, directory } = readCommandLine(words, drawSeed) as CommandLine;
   if (options.workloads.includes('feed'))
     throw new UsageError('--workload feed needs a patched build: use npm run chaos in the repository');
   // The machine's firewall is changed only on request.
   const faults = options.faults.filter((name) => name !== 'loss' || flags.faults !== undefined);
-  return { options: { ...options, faults }, folder };
+  return { options: { ...options, faults }, directory };
 }
 
-function judged(report: Report, folder: string): ChaosOutcome {
+function judged(report: Report, directory: string): ChaosOutcome {
   const { seed, checks, unchecked = [], faults, repeat } = report;
-  const result = { passed: hasPassed(report), seed, checks, unchecked, faults, repeat, report: folder };
+  const result = { passed: hasPassed(report), seed, checks, unchecked, faults, repeat, report: directory };
   return { kind: 'judged', result };
 }

@@ -219,8 +219,11 @@ export class Nemesis {
       case 'flap':
         return this.cutOff(kind, [place]);
       case 'slow-net': {
-        const slowness = { delayMs: prng.between(...DELAY_MS), bytesPerSecond: prng.pick(BYTES_PER_SECOND) };
-        const end = cluster.links.slowDown(slowness);
+        const conditions = {
+          delayMs: prng.between(...DELAY_MS),
+          bytesPerSecond: prng.pick(BYTES_PER_SECOND),
+        };
+        const end = cluster.links.slowDown(conditions);
         await sleep(prng.between(...CUT_MS));
         return end();
       }

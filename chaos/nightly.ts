@@ -27,8 +27,8 @@ const { values } = parseArgs({
 const reports: Report[] = [];
 for (const [i, own] of RUNS.entries()) {
   const seed = String(Number(values.seed) + i);
-  const folder = path.join(values.report, seed);
-  const args = ['--seed', seed, '--minutes', values.minutes, '--report', folder, ...own];
+  const directory = path.join(values.report, seed);
+  const args = ['--seed', seed, '--minutes', values.minutes, '--report', directory, ...own];
   reports.push(await play(readCommandLine(args, () => 0) as CommandLine));
 }
 

@@ -19,7 +19,7 @@ export const HELP = `npm run chaos -- [options]
   --secure         use TLS for all connections, and require clients to log in
   --break BUG      plant this bug in the nodes, to verify that the run detects it: ${BUGS.join(',')}
                    (--faults, --workload and --evict then default to values that expose the bug)
-  --report FOLDER  directory for the summary, timeline, history and logs (default data/chaos)
+  --report DIR     directory for the summary, timeline, history and logs (default data/chaos)
   --help
 The exit code is 0 only if every check passed.`;
 
@@ -34,7 +34,7 @@ export class UsageError extends Error {
 
 export interface CommandLine {
   readonly options: Omit<ChaosOptions, 'note'>;
-  readonly folder: string;
+  readonly directory: string;
 }
 
 /** Returns null if help was requested. */
@@ -61,9 +61,9 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   if (faults.includes('loss') && whyNoLoss !== null) throw new UsageError(`--faults loss: ${whyNoLoss}`);
   return {
     options: {
-      nodes: wholeOf(values.nodes, 3, 9, 'nodes'),
+      nodes: parseInteger(values.nodes, 3, 9, 'nodes'),
       seconds: 60 * numberOf(values.minutes, 0.1, 600, 'minutes'),
-      seed: values.seed === undefined ? drawSeed() : wholeOf(values.seed, 0, 2 ** 32 - 1, 'seed'),
+      seed: values.seed === undefined ? drawSeed() : parseInteger(values.seed, 0, 2 ** 32 - 1, 'seed'),
       faults,
       workloads,
       evicts,
@@ -71,7 +71,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
       ...(values.tier ? { hasTier: true } : {}),
       ...(values.secure ? { isSecure: true } : {}),
     },
-    folder: path.resolve(values.report),
+    directory: path.resolve(values.report),
   };
 }
 
@@ -133,7 +133,7 @@ export function numberOf(text: string, min: number, max: number, flag: string): 
   return value;
 }
 
-export function wholeOf(text: string, min: number, max: number, flag: string): number {
+export function parseInteger(text: string, min: number, max: number, flag: string): number {
   const value = numberOf(text, min, max, flag);
   if (!Number.isInteger(value)) throw new UsageError(`--${flag}: expected a whole number, not "${text}"`);
   return value;

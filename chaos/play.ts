@@ -25,13 +25,18 @@ export function note(line: string): void {
 }
 
 /** Writes the report, and prints its summary. */
-export function publish(folder: string, run: Evidence, report: Report, print: (line: string) => void): void {
-  writeReport(folder, run, report);
-  for (const line of [...summaryOf(report), `report: ${folder}`]) print(line);
+export function publish(
+  directory: string,
+  run: Evidence,
+  report: Report,
+  print: (line: string) => void,
+): void {
+  writeReport(directory, run, report);
+  for (const line of [...summaryOf(report), `report: ${directory}`]) print(line);
 }
 
 /** Prints the summary. Progress goes to standard error. */
-export async function play({ options, folder }: CommandLine, caller: Caller = {}): Promise<Report> {
+export async function play({ options, directory }: CommandLine, caller: Caller = {}): Promise<Report> {
   const { program, command, print = (line: string): void => void process.stdout.write(`${line}\n`) } = caller;
   print(`seed: ${options.seed}`);
   const sandbox = new Sandbox(program);
@@ -44,10 +49,10 @@ export async function play({ options, folder }: CommandLine, caller: Caller = {}
   try {
     const run = await runChaos(sandbox, { ...options, note });
     note(`checking ${run.history.operations.length} operations`);
-    const story = reportOf(run, judge(run));
-    const checks = [...story.checks, checkAvailability(story.ranges)];
-    const report = { ...story, checks, repeat: repeatLine(options, command) };
-    publish(folder, run, report, print);
+    const summary = reportOf(run, judge(run));
+    const checks = [...summary.checks, checkAvailability(summary.ranges)];
+    const report = { ...summary, checks, repeat: repeatLine(options, command) };
+    publish(directory, run, report, print);
     return report;
   } finally {
     for (const signal of SIGNALS) process.off(signal, interrupt);

@@ -37,7 +37,7 @@ import type { ChaosOptions, Evidence } from './evidence.js';
 import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis } from './faults.js';
-import { isEnded } from './report/story.js';
+import { isEnded } from './report/run-events.js';
 import { isHandOverFault } from './cluster/hand-overs.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
@@ -134,7 +134,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     access.createControl(),
   );
   const shardIds = (): number[] => shardsWithSlots(watch.latest?.shards ?? shards).map(({ id }) => id);
-  const feeds = readsFeeds ? new FeedReaders(shardIds, () => cluster.dataFolders(), prng) : null;
+  const feeds = readsFeeds ? new FeedReaders(shardIds, () => cluster.dataDirectories(), prng) : null;
   const watching = attempts.run('watching', watch.run());
   const near = new NearClients(context, nearReaders, prng.stream('near'));
   const watcher = new KeyWatcher(context, watched, prng.stream('watcher'));
@@ -210,7 +210,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   cluster.close();
   const restored = backups && (await attempts.run('restoring backups', backups.restore(), RESTORES_MS));
   const asked = new Set(context.history.operations.map((operation) => operation.asked.key));
-  const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
+  const evictions = readEvictions(cluster.allDataDirectories(), beganNs).filter(({ key }) => asked.has(key));
   const errors = [...cluster.errors, ...cluster.machineFailures(), ...attempts.errors];
   return {
     evictions: evictions.map((eviction) => toOperation(eviction, context.history)),
@@ -300,11 +300,11 @@ async function retireMergedShards(cluster: ChaosCluster): Promise<void> {
  * would delay its shutdown until the stopped nodes came back.
  */
 async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): Promise<DiskContents[]> {
-  await Promise.all(cluster.dataFolders().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));
+  await Promise.all(cluster.dataDirectories().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));
   const disks: DiskContents[] = [];
-  for (const [i, folder] of cluster.dataFolders().entries()) {
+  for (const [i, directory] of cluster.dataDirectories().entries()) {
     const node = nodes.find(({ addresses }) => addresses.grpc === cluster.grpcAddresses[i])?.id ?? 0;
-    disks.push(await readDisk(node, folder));
+    disks.push(await readDisk(node, directory));
   }
   return disks;
 }

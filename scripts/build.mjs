@@ -44,8 +44,8 @@ const inputs = [
   'tsconfig.build.json',
 ];
 const modules = path.join(root, 'dist', 'src');
-const programFolder = path.join(root, 'dist', 'bin');
-const program = path.join(programFolder, 'quorate.js');
+const programDirectory = path.join(root, 'dist', 'bin');
+const program = path.join(programDirectory, 'quorate.js');
 
 /**
  * Returns the latest modification time under a path. Directories count too, because removing a file modifies its
@@ -69,10 +69,10 @@ const STALE_MS = 600_000;
 function sweepStale() {
   const dist = path.dirname(modules);
   for (const name of readdirSync(dist)) {
-    const folder = path.join(dist, name);
+    const directory = path.join(dist, name);
     if (!name.startsWith('.building-')) continue;
-    const stats = statSync(folder, { throwIfNoEntry: false }); // another build may have just removed its own
-    if (stats && Date.now() - stats.mtimeMs > STALE_MS) rmSync(folder, { recursive: true, force: true });
+    const stats = statSync(directory, { throwIfNoEntry: false }); // another build may have just removed its own
+    if (stats && Date.now() - stats.mtimeMs > STALE_MS) rmSync(directory, { recursive: true, force: true });
   }
 }
 
@@ -84,11 +84,11 @@ const require = makeRequire(import.meta.url);`;
 const SERVER = './roots/server.js';
 
 /** Bundles the CLI, and returns its source files. Modules that a command loads lazily stay in separate files. */
-function bundleCli(entry, folder) {
+function bundleCli(entry, directory) {
   const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: [entry],
-    outdir: folder,
+    outdir: directory,
     bundle: true,
     splitting: true,
     chunkNames: 'parts/[hash]',
@@ -126,9 +126,9 @@ async function bundleServer(entry, file) {
     entryFileNames: 'server.cjs',
     chunkFileNames: '[hash].cjs',
   });
-  const folder = path.dirname(file);
-  mkdirSync(folder);
-  for (const { fileName, code } of output) writeFileSync(path.join(folder, fileName), toAscii(code));
+  const directory = path.dirname(file);
+  mkdirSync(directory);
+  for (const { fileName, code } of output) writeFileSync(path.join(directory, fileName), toAscii(code));
   const names = output.find(({ isEntry }) => isEntry).exports.join(', ');
   writeFileSync(file, `${REQUIRE}\nexport const { ${names} } = require('./server.cjs');\n`);
   return output.flatMap(({ moduleIds }) => moduleIds.map((id) => path.relative(root, id)));
@@ -142,30 +142,30 @@ function toAscii(code) {
   return code.replaceAll(/[\u0080-\uffff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
-async function buildProgram(modulesFolder, folder) {
+async function buildProgram(modulesDirectory, directory) {
   const sources = [
-    ...bundleCli(path.join(modulesFolder, 'quorate.js'), folder),
-    ...(await bundleServer(path.join(modulesFolder, SERVER), path.join(folder, SERVER))),
+    ...bundleCli(path.join(modulesDirectory, 'quorate.js'), directory),
+    ...(await bundleServer(path.join(modulesDirectory, SERVER), path.join(directory, SERVER))),
   ];
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources));
+  writeFileSync(path.join(directory, 'LICENSES'), licensesOf(sources));
 }
 
 /** For each package entry point, writes a module and a declaration file that re-export its file in dist/src. */
-function writeEntries(folder) {
-  mkdirSync(folder);
+function writeEntries(directory) {
+  mkdirSync(directory);
   for (const [name, file] of Object.entries({ ...CLIENT_ENTRIES, ...SERVER_ENTRIES })) {
     for (const extension of ['.js', '.d.ts'])
-      writeFileSync(path.join(folder, `${name}${extension}`), `export * from '../src/${file}.js';\n`);
+      writeFileSync(path.join(directory, `${name}${extension}`), `export * from '../src/${file}.js';\n`);
   }
 }
 
 /** Bundles the web console and its libraries into one script and one style sheet. */
-function buildConsole(folder) {
+function buildConsole(directory) {
   const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: ['console/main.tsx', 'console/styles/console.css'],
     entryNames: 'console',
-    outdir: folder,
+    outdir: directory,
     bundle: true,
     minify: true,
     format: 'esm',
@@ -176,16 +176,16 @@ function buildConsole(folder) {
     logLevel: 'warning',
   });
   for (const name of ['index.html', 'icon.svg'])
-    copyFileSync(path.join(root, 'console', name), path.join(folder, name));
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
+    copyFileSync(path.join(root, 'console', name), path.join(directory, name));
+  writeFileSync(path.join(directory, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
 }
 
 /** Bundles the chaos harness and the module that it preloads into its nodes. Neither is part of the main program. */
-function buildChaos(folder) {
+function buildChaos(directory) {
   const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: { harness: 'chaos/command.ts', preload: 'chaos/preload/main.ts' },
-    outdir: folder,
+    outdir: directory,
     bundle: true,
     platform: 'node',
     format: 'esm',
@@ -196,12 +196,12 @@ function buildChaos(folder) {
     metafile: true,
     logLevel: 'warning',
   });
-  copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
+  copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(directory, 'timeline.html'));
+  writeFileSync(path.join(directory, 'LICENSES'), licensesOf(Object.keys(metafile.inputs)));
 }
 
 /** Bundles the libraries that src/adapters/grpc/reflection.ts loads on first use, and copies their .proto files. */
-function buildReflection(folder) {
+function buildReflection(directory) {
   const libraries = ['@grpc/reflection', '@grpc/proto-loader', 'protobufjs/ext/descriptor'];
   const { metafile } = buildSync({
     absWorkingDir: root,
@@ -209,22 +209,25 @@ function buildReflection(folder) {
       contents: libraries.map((name) => `exports['${name}'] = require('${name}');`).join('\n'),
       resolveDir: root,
     },
-    outfile: path.join(folder, 'libraries.cjs'),
+    outfile: path.join(directory, 'libraries.cjs'),
     bundle: true,
     platform: 'node',
     format: 'cjs',
     target: 'node20',
     // @grpc/reflection reads its definitions from `../../proto`.
-    define: { __dirname: 'libraryFolder' },
-    banner: { js: `'use strict';\nconst libraryFolder = __dirname + '/src/implementations';` },
+    define: { __dirname: 'libraryDirectory' },
+    banner: { js: `'use strict';\nconst libraryDirectory = __dirname + '/src/implementations';` },
     legalComments: 'none',
     metafile: true,
     logLevel: 'warning',
   });
   const definitions = ['node_modules/@grpc/reflection/build/proto', 'node_modules/grpc-health-check/proto'];
   for (const from of definitions)
-    cpSync(path.join(root, from), path.join(folder, 'proto'), { recursive: true });
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf([...Object.keys(metafile.inputs), ...definitions]));
+    cpSync(path.join(root, from), path.join(directory, 'proto'), { recursive: true });
+  writeFileSync(
+    path.join(directory, 'LICENSES'),
+    licensesOf([...Object.keys(metafile.inputs), ...definitions]),
+  );
 }
 
 async function build() {
@@ -242,13 +245,13 @@ async function build() {
     buildReflection(path.join(staging, 'reflection'));
     rmSync(stamp, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was generated from the previous build
-    for (const folder of [
+    for (const directory of [
       modules,
-      programFolder,
+      programDirectory,
       ...['entries', 'console', 'chaos', 'reflection'].map((name) => path.join(root, 'dist', name)),
     ]) {
-      rmSync(folder, { recursive: true, force: true });
-      renameSync(path.join(staging, path.basename(folder)), folder);
+      rmSync(directory, { recursive: true, force: true });
+      renameSync(path.join(staging, path.basename(directory)), directory);
     }
     chmodSync(program, 0o755);
     // Use the start time, so that a file that changed during this build triggers another build.

@@ -19,7 +19,8 @@ function isInstalled() {
   const installed = readJson('node_modules', '.package-lock.json')?.packages;
   if (installed === undefined) return false;
   return Object.entries(readJson('package-lock.json').packages).every(
-    ([folder, { version, optional }]) => folder === '' || optional || installed[folder]?.version === version,
+    ([directory, { version, optional }]) =>
+      directory === '' || optional || installed[directory]?.version === version,
   );
 }
 

@@ -58,8 +58,8 @@ async function runStep(name, command, priority) {
 }
 
 async function runTests(options, priority) {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-test-'));
-  const counts = path.join(folder, 'counts.json');
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-test-'));
+  const counts = path.join(directory, 'counts.json');
   const code = await run([...bin('vitest', 'vitest.mjs'), 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
@@ -70,7 +70,7 @@ async function runTests(options, priority) {
   } catch {
     console.log('FAILED the test run did not finish');
   }
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
   // A failure outside any test, such as a file that doesn't load or an unhandled error, counts as one failed test.
   if (code !== 0 && result.failed === 0) result.failed = 1;
   if (result.passed + result.failed + result.skipped === 0) result.failed = 1;

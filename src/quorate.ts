@@ -64,8 +64,8 @@ const loadPlatform = () => import('./adapters/platform/index.js');
 
 /** Returns the path of the CLI's contexts file, which is in the user's configuration directory by default. */
 async function findContextsFile(): Promise<string | null> {
-  const folder = (await loadPlatform()).userConfigFolder();
-  return process.env['QUORATE_CONTEXTS'] || (folder && path.join(folder, 'quorate', 'contexts.json'));
+  const directory = (await loadPlatform()).userConfigDirectory();
+  return process.env['QUORATE_CONTEXTS'] || (directory && path.join(directory, 'quorate', 'contexts.json'));
 }
 
 interface ChaosHarness {
@@ -113,7 +113,8 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     platform.lowerHelperPriority();
     return (await import('./roots/server.js')).runServer(request);
   },
-  recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
+  recoverMeta: async (directory, isDry) =>
+    (await import('./roots/server.js')).recoverMetaIn(directory, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
   packArchive: async (files) => (await import('./adapters/disk/backup/index.js')).packArchive(files),
   loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),

@@ -13,7 +13,7 @@ import {
   findJournalBatches,
   WATERMARK_SLOT_STRIDE,
 } from '../../src/codec/index.js';
-import { pathsIn, sizeOf, storeFolders, storeLogs } from './durable-notes.js';
+import { pathsIn, sizeOf, storeDirectories, storeLogs } from './durable-notes.js';
 
 /** How many journal batches are candidates. Older batches have mostly been drained, and are never read again. */
 const NEWEST_BATCHES = 32;
@@ -55,10 +55,12 @@ function journalBatches(data: string): Flippable[] {
  * there is nothing to flip.
  */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
-  const tables = storeFolders(data).flatMap((folder) => pathsIn(folder, /\.ldb$/));
+  const tables = storeDirectories(data).flatMap((directory) => pathsIn(directory, /\.ldb$/));
   const stores = [...logs, ...tables.map(wholeFile)];
   const isState = ({ path }: Flippable): boolean => path.startsWith(`${data}/log/state/`);
-  const checkpoints = pathsIn(`${data}/checkpoints`, /./).flatMap((folder) => pathsIn(folder, /\.ckpt$/));
+  const checkpoints = pathsIn(`${data}/checkpoints`, /./).flatMap((directory) =>
+    pathsIn(directory, /\.ckpt$/),
+  );
   const kinds = [
     journalBatches(data),
     stores.filter(isState),

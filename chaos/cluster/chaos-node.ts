@@ -24,14 +24,14 @@ export interface ChaosNodeOptions {
    * The name of the node's data directory. It is explicit because another node may still be running at the same
    * position.
    */
-  readonly folder: string;
+  readonly directory: string;
 }
 
 export class ChaosNode extends ServerNode {
   private readonly preload: string;
 
-  constructor({ sandbox, place, ports, join, preload, program, settings, folder }: ChaosNodeOptions) {
-    super(sandbox, place, ports, join, ['--advertise-host', PROXY_HOST, ...settings], folder);
+  constructor({ sandbox, place, ports, join, preload, program, settings, directory }: ChaosNodeOptions) {
+    super(sandbox, place, ports, join, ['--advertise-host', PROXY_HOST, ...settings], directory);
     this.program = program;
     this.preload = preload;
     this.setFaults({});
@@ -39,13 +39,13 @@ export class ChaosNode extends ServerNode {
 
   /** Replaces the node's disk and clock faults. */
   setFaults(faults: Partial<NodeFaults>): void {
-    writeNodeFaults(this.folder, { ...NO_FAULTS, ...faults });
+    writeNodeFaults(this.directory, { ...NO_FAULTS, ...faults });
   }
 
   override start(): void {
     const variables = [
       `NODE_OPTIONS=--import=file://${this.preload}`,
-      `CHAOS_DATA=${this.folder}`,
+      `CHAOS_DATA=${this.directory}`,
       `CHAOS_ADDRESS=${callerAddress(this.number)}`,
     ];
     super.start(['env', ...variables]);
@@ -67,6 +67,6 @@ export class ChaosNode extends ServerNode {
   }
 
   wipe(): void {
-    rmSync(this.folder, { recursive: true, force: true });
+    rmSync(this.directory, { recursive: true, force: true });
   }
 }

@@ -10,7 +10,7 @@ import type { NodeStatus, ReplicaStatus } from '../../src/node/api.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
 import {
   nodePorts,
-  saysReady,
+  reportsReady,
   startCluster,
   until,
   type Ports,
@@ -78,7 +78,7 @@ export class ChaosCluster {
   /** Positions of nodes that are currently stopped. */
   private readonly stopped = new Set<number>();
   /** The data directories of all current and former nodes. */
-  private readonly folders: string[] = [];
+  private readonly directories: string[] = [];
 
   private constructor(
     private readonly sandbox: Sandbox,
@@ -160,13 +160,13 @@ export class ChaosCluster {
       );
   }
 
-  dataFolders(): string[] {
-    return this.nodes.map(({ folder }) => folder);
+  dataDirectories(): string[] {
+    return this.nodes.map(({ directory }) => directory);
   }
 
   /** Includes the directories of nodes that were replaced. */
-  allDataFolders(): readonly string[] {
-    return this.folders;
+  allDataDirectories(): readonly string[] {
+    return this.directories;
   }
 
   /** Changes a cluster setting. */
@@ -232,18 +232,18 @@ export class ChaosCluster {
     await this.stop(place, 'SIGKILL');
     this.setFaults(place, {});
     const tear = prng.chance(0.5) ? () => 0 : (bytes: number) => prng.between(0, bytes);
-    for (const [file, bytes] of cutPower(this.node(place).folder, tear))
-      this.note(`power cut: ${file.slice(this.sandbox.folder.length + 1)} lost ${bytes} bytes`);
+    for (const [file, bytes] of cutPower(this.node(place).directory, tear))
+      this.note(`power cut: ${file.slice(this.sandbox.directory.length + 1)} lost ${bytes} bytes`);
   }
 
   /** Kills a node, flips a bit on its disk, and restarts it. */
   async corrupt(place: number, prng: Prng): Promise<void> {
     await this.keep(place);
     const node = this.node(place);
-    const logs = oldEnoughLogs(node.folder);
+    const logs = oldEnoughLogs(node.directory);
     await sleep(WATERMARK_MS);
     await this.stop(place, 'SIGKILL');
-    this.note(`node ${place}: flipped ${flipBit(node.folder, logs, prng) ?? 'nothing'}`);
+    this.note(`node ${place}: flipped ${flipBit(node.directory, logs, prng) ?? 'nothing'}`);
     this.corrupted.add(place);
     await this.start(place);
     await until(() => this.isWhole(place), `the replicas that node ${place} lost are replaced`, PLAN_MS);
@@ -271,11 +271,11 @@ export class ChaosCluster {
     if (status === null || cluster === null) return false;
     const { replicas } = JSON.parse(status.json) as { replicas: readonly ReplicaStatus[] };
     const here = new Set(replicas.map(({ group }) => group));
-    const seats = cluster.shards.filter((shard) =>
+    const hosted = cluster.shards.filter((shard) =>
       shard.replicas.some(({ node }) => node === this.ids[place - 1]),
     );
     return (
-      seats.every(({ id }) => here.has(id)) &&
+      hosted.every(({ id }) => here.has(id)) &&
       replicas.every(
         ({ replica, suspect, configuration }) => suspect === null && configuration.voters.includes(replica),
       )
@@ -355,7 +355,7 @@ export class ChaosCluster {
     for (const { number, running, end } of this.nodes)
       if (running?.isEnded === true) throw new Error(`node ${number} exited unexpectedly with ${end}`);
     await until(
-      async () => (await Promise.all(this.nodes.map(saysReady))).every(Boolean),
+      async () => (await Promise.all(this.nodes.map(reportsReady))).every(Boolean),
       'all nodes are ready',
       READY_MS,
     );
@@ -417,10 +417,10 @@ export class ChaosCluster {
   }
 
   private newNode(place: number, ports: Ports, join: readonly Ports[]): ChaosNode {
-    const { sandbox, preload, server, folders } = this;
-    const folder = `n${place}-${folders.length}`;
-    const node = new ChaosNode({ sandbox, place, ports, join, preload, folder, ...server });
-    folders.push(node.folder);
+    const { sandbox, preload, server, directories } = this;
+    const directory = `n${place}-${directories.length}`;
+    const node = new ChaosNode({ sandbox, place, ports, join, preload, directory, ...server });
+    directories.push(node.directory);
     return node;
   }
 
@@ -442,7 +442,7 @@ export class ChaosCluster {
         await sleep(RESTART_DELAY_MS);
         await this.startAgain(place, allowed);
       }
-      return saysReady(this.node(place));
+      return reportsReady(this.node(place));
     };
     await until(isBack, `node ${place} is ready again`, READY_MS);
   }

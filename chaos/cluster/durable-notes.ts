@@ -26,7 +26,7 @@ import {
 import { assert } from '../../src/base/index.js';
 
 const LINE_BYTES = 512;
-const STORE_FOLDER = /^(state|entries-\d+)$/;
+const STORE_DIRECTORY = /^(state|entries-\d+)$/;
 const STORE_LOG = /^\d+\.log$/;
 /** After this time, the operating system is assumed to have written a page to disk even without an fsync. */
 const WRITE_BACK_MS = 1_000;
@@ -43,12 +43,12 @@ function undoPath(data: string): string {
  * The matching paths in a directory, sorted by their leading numbers. A running node may remove the directory at any
  * time.
  */
-export function pathsIn(folder: string, pattern: RegExp): string[] {
+export function pathsIn(directory: string, pattern: RegExp): string[] {
   try {
-    const names = readdirSync(folder).filter((name) => pattern.test(name));
+    const names = readdirSync(directory).filter((name) => pattern.test(name));
     return names
       .sort((a, b) => parseInt(a, 10) - parseInt(b, 10) || (a < b ? -1 : 1))
-      .map((name) => `${folder}/${name}`);
+      .map((name) => `${directory}/${name}`);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];
     throw error;
@@ -56,17 +56,17 @@ export function pathsIn(folder: string, pattern: RegExp): string[] {
 }
 
 /** The LevelDB databases of a node's log: its generations and its state. */
-export function storeFolders(data: string): string[] {
-  return pathsIn(`${data}/log`, STORE_FOLDER);
+export function storeDirectories(data: string): string[] {
+  return pathsIn(`${data}/log`, STORE_DIRECTORY);
 }
 
 /** The write-ahead log files of one LevelDB database, oldest first. */
-export function logsOfStore(folder: string): string[] {
-  return pathsIn(folder, STORE_LOG);
+export function logsOfStore(directory: string): string[] {
+  return pathsIn(directory, STORE_LOG);
 }
 
 export function storeLogs(data: string): string[] {
-  return storeFolders(data).flatMap(logsOfStore);
+  return storeDirectories(data).flatMap(logsOfStore);
 }
 
 export function sizeOf(path: string): number {

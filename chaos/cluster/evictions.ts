@@ -28,8 +28,8 @@ export function evictionsPath(data: string): string {
 }
 
 /** `beganNs` is the machine's monotonic time at the start of the history. */
-export function readEvictions(dataFolders: readonly string[], beganNs: bigint): Eviction[] {
-  const files = dataFolders.map(evictionsPath).filter((file) => existsSync(file));
+export function readEvictions(dataDirectories: readonly string[], beganNs: bigint): Eviction[] {
+  const files = dataDirectories.map(evictionsPath).filter((file) => existsSync(file));
   return firstNotes(
     files.map((file) => readFileSync(file, 'utf8')),
     beganNs,

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
 import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
 import { QUEUE_SLOTS } from '../clients/queues.js';
-import { isEnded } from '../report/story.js';
+import { isEnded } from '../report/run-events.js';
 import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';
 import type { ChaosCluster } from './cluster.js';
 

@@ -6,7 +6,7 @@
  */
 import net from 'node:net';
 
-import { Passage, type Slowness } from './passage.js';
+import { ProxyPipe, type NetworkConditions } from './proxy-pipe.js';
 
 /** The address that the nodes advertise. */
 export const PROXY_HOST = '127.0.0.2';
@@ -14,9 +14,9 @@ const NODE_HOST = '127.0.0.1';
 /** The source address of the node at a position. */
 export const callerAddress = (place: number): string => `${CALLERS}${place}`;
 const CALLERS = '127.0.1.';
-const FAST: Slowness = { delayMs: 0, bytesPerSecond: Infinity };
+const FAST: NetworkConditions = { delayMs: 0, bytesPerSecond: Infinity };
 
-/** The positions of the sending and the receiving node of a `Passage`. */
+/** The positions of the sending and the receiving node of a `ProxyPipe`. */
 interface Ends {
   readonly from: number;
   readonly to: number;
@@ -24,10 +24,10 @@ interface Ends {
 
 export class Links {
   private readonly servers = new Map<number, net.Server>();
-  private readonly passages = new Map<Passage, Ends | null>();
+  private readonly pipes = new Map<ProxyPipe, Ends | null>();
   /** The number of faults that block each `from>to` direction. */
   private readonly cuts = new Map<string, number>();
-  private readonly slow = new Set<Slowness>();
+  private readonly slow = new Set<NetworkConditions>();
 
   /**
    * `place` is the position of the node that listens on the port. Client and admin traffic is forwarded without faults.
@@ -57,20 +57,20 @@ export class Links {
   }
 
   /** Slows down all links between nodes until the returned function is called. */
-  slowDown(slowness: Slowness): () => void {
-    this.slow.add(slowness);
-    return () => void this.slow.delete(slowness);
+  slowDown(conditions: NetworkConditions): () => void {
+    this.slow.add(conditions);
+    return () => void this.slow.delete(conditions);
   }
 
   close(): void {
     for (const port of [...this.servers.keys()]) this.remove(port);
-    for (const passage of this.passages.keys()) passage.close();
+    for (const pipe of this.pipes.keys()) pipe.close();
   }
 
   private change(from: number, to: number, by: number): void {
     const key = `${from}>${to}`;
     this.cuts.set(key, (this.cuts.get(key) ?? 0) + by);
-    for (const [passage, ends] of this.passages) passage.cut(this.isCut(ends));
+    for (const [pipe, ends] of this.pipes) pipe.cut(this.isCut(ends));
   }
 
   private isCut(ends: Ends | null): boolean {
@@ -78,7 +78,7 @@ export class Links {
   }
 
   /** Returns the longest delay and the lowest rate among the active faults. */
-  private slowness(): Slowness {
+  private conditions(): NetworkConditions {
     let [delayMs, bytesPerSecond] = [0, Infinity];
     for (const one of this.slow) {
       delayMs = Math.max(delayMs, one.delayMs);
@@ -107,9 +107,9 @@ export class Links {
   }
 
   private pass(source: net.Socket, target: net.Socket, ends: Ends | null): void {
-    const slowness = ends === null ? () => FAST : () => this.slowness();
-    const passage = new Passage(source, target, slowness, () => this.passages.delete(passage));
-    this.passages.set(passage, ends);
-    passage.cut(this.isCut(ends));
+    const conditions = ends === null ? () => FAST : () => this.conditions();
+    const pipe = new ProxyPipe(source, target, conditions, () => this.pipes.delete(pipe));
+    this.pipes.set(pipe, ends);
+    pipe.cut(this.isCut(ends));
   }
 }

@@ -25,14 +25,14 @@ export async function losePackets(port: number, share: number): Promise<() => Pr
     `iif lo tcp ${end} ${port} numgen random mod 1000 <= ${Math.round(share * 1000) - 1} drop`;
   const rules = `table inet ${table} { chain in { type filter hook input priority 0; ${rule('sport')}; ${rule('dport')}; }; }`;
   const shell = spawn('sh', ['-c', HOLD, 'sh', rules, table], { stdio: ['pipe', 'pipe', 'pipe'] });
-  let complaint = '';
-  shell.stderr.on('data', (bytes: Buffer) => (complaint += bytes.toString()));
+  let errorOutput = '';
+  shell.stderr.on('data', (bytes: Buffer) => (errorOutput += bytes.toString()));
   const ended = new Promise<void>((resolve) => shell.once('close', () => resolve()));
   const isSet = await Promise.race([
     new Promise<boolean>((resolve) => shell.stdout.once('data', () => resolve(true))),
     ended.then(() => false),
   ]);
-  if (!isSet) throw new Error(`nft: ${complaint.trim()}`);
+  if (!isSet) throw new Error(`nft: ${errorOutput.trim()}`);
   return () => {
     shell.stdin.end();
     return ended;

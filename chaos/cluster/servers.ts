@@ -39,7 +39,7 @@ function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
 /** Uses the normal build, unless the run needs instrumentation or a planted bug. */
 function programFor(sandbox: Sandbox, { workloads, bug, evicts }: Chosen): string {
   const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [RECORD_EVICTIONS] : [])];
-  const folder = sandbox.path('edited-build');
-  if (workloads.includes('feed')) return makeFeedBuild(folder, ...edits);
-  return edits.length === 0 ? sandbox.program : makeEditedBuild(folder, ...edits);
+  const directory = sandbox.path('edited-build');
+  if (workloads.includes('feed')) return makeFeedBuild(directory, ...edits);
+  return edits.length === 0 ? sandbox.program : makeEditedBuild(directory, ...edits);
 }

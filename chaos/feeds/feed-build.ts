@@ -11,10 +11,10 @@ const START = 'node.start((error) => {';
 const OPEN_SOCKET =
   "void import('../feed-socket.js').then((module) => module.openFeedSocket(node, settings.data));";
 
-/** Creates the build in `folder`, with any additional edits. Returns the script to run. */
-export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
+/** Creates the build in `directory`, with any additional edits. Returns the script to run. */
+export function makeFeedBuild(directory: string, ...more: readonly Edit[]): string {
   const openSocket: Edit = { file: 'roots/server.js', from: START, to: `${OPEN_SOCKET}\n    ${START}` };
-  const program = makeEditedBuild(folder, openSocket, ...more);
+  const program = makeEditedBuild(directory, openSocket, ...more);
   // esbuild is loaded lazily, because an installed package includes the harness but not esbuild.
   const { buildSync } = createRequire(import.meta.url)('esbuild') as typeof Esbuild;
   buildSync({

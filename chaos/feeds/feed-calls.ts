@@ -38,8 +38,8 @@ export type FeedResponse =
   | { readonly kind: 'elsewhere' };
 
 /** The path of a node's socket, next to its data directory. */
-export function feedSocketPath(dataFolder: string): string {
-  return `${dataFolder}.feed`;
+export function feedSocketPath(dataDirectory: string): string {
+  return `${dataDirectory}.feed`;
 }
 
 /** Calls `take` with the single line that a connection carries. */

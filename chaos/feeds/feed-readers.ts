@@ -29,9 +29,9 @@ export interface FeedFindings {
 }
 
 /** Returns null if nothing is listening, or if the node has exited or is paused. */
-function ask(dataFolder: string, request: FeedRequest): Promise<FeedResponse | null> {
+function ask(dataDirectory: string, request: FeedRequest): Promise<FeedResponse | null> {
   return new Promise((resolve) => {
-    const socket = net.connect(feedSocketPath(dataFolder));
+    const socket = net.connect(feedSocketPath(dataDirectory));
     const timer = setTimeout(() => socket.destroy(), ANSWER_MS_MAX);
     socket.on('error', () => undefined); // `close` follows
     socket.on('close', () => {
@@ -52,15 +52,15 @@ export class FeedReaderOfShard {
   resyncs = 0;
   compared = 0;
   violation: string | null = null;
-  private folder: string;
+  private directory: string;
 
   constructor(
     private readonly group: number,
     /** The current nodes' data directories. */
-    private readonly folders: () => readonly string[],
+    private readonly directories: () => readonly string[],
     private readonly prng: Prng,
   ) {
-    this.folder = prng.pick(folders());
+    this.directory = prng.pick(directories());
   }
 
   async run(isOver: () => boolean): Promise<void> {
@@ -76,12 +76,12 @@ export class FeedReaderOfShard {
    * stopped.
    */
   async compare(): Promise<void> {
-    for (const folder of this.folders()) {
-      this.folder = folder;
+    for (const directory of this.directories()) {
+      this.directory = directory;
       let kind = await this.step();
       while (kind === 'changes' || kind === 'too_old') kind = await this.step();
       if (kind !== 'end' || this.violation !== null) continue;
-      const state = await ask(folder, { group: this.group, from: null });
+      const state = await ask(directory, { group: this.group, from: null });
       if (state?.kind !== 'state' || state.position.version !== this.copy.position.version) continue;
       this.compared++;
       const difference = this.copy.differenceFrom(itemsIn(state.chunks.map(bytesOf)));
@@ -90,14 +90,14 @@ export class FeedReaderOfShard {
   }
 
   private move(): void {
-    this.folder = this.prng.pick(this.folders());
+    this.directory = this.prng.pick(this.directories());
     this.moves++;
   }
 
   private async step(): Promise<string> {
-    const { copy, group, folder } = this;
+    const { copy, group, directory } = this;
     const bytesMax = this.prng.pick(BYTES_MAX);
-    const response = await ask(folder, { group, from: copy.position, bytesMax });
+    const response = await ask(directory, { group, from: copy.position, bytesMax });
     if (response?.kind !== 'events') return 'elsewhere';
     const { reply } = response;
     try {
@@ -129,7 +129,7 @@ export class FeedReaderOfShard {
   }
 
   private async resync(): Promise<string> {
-    const state = await ask(this.folder, { group: this.group, from: null });
+    const state = await ask(this.directory, { group: this.group, from: null });
     if (state?.kind !== 'state') return 'elsewhere';
     this.copy.restart(state.position, itemsIn(state.chunks.map(bytesOf)));
     this.resyncs++;
@@ -143,7 +143,7 @@ export class FeedReaders {
   constructor(
     /** The shards that currently own slots. */
     private readonly groups: () => readonly number[],
-    private readonly folders: () => readonly string[],
+    private readonly directories: () => readonly string[],
     private readonly prng: Prng,
   ) {}
 
@@ -185,7 +185,7 @@ export class FeedReaders {
   private readerOf(group: number): FeedReaderOfShard {
     const reader =
       this.readers.get(group) ??
-      new FeedReaderOfShard(group, this.folders, this.prng.stream(`feed ${group}`));
+      new FeedReaderOfShard(group, this.directories, this.prng.stream(`feed ${group}`));
     this.readers.set(group, reader);
     return reader;
   }

@@ -15,8 +15,8 @@ import { feedSocketPath, onLine, type FeedRequest, type FeedResponse, type FeedI
 const CHUNK_BYTES = 65_536;
 const ELSEWHERE: FeedResponse = { kind: 'elsewhere' };
 
-export function openFeedSocket(node: Pick<Node, 'feed'>, dataFolder: string): void {
-  const file = feedSocketPath(dataFolder);
+export function openFeedSocket(node: Pick<Node, 'feed'>, dataDirectory: string): void {
+  const file = feedSocketPath(dataDirectory);
   rmSync(file, { force: true }); // left over from a killed process
   const server = net.createServer((socket) => {
     socket.on('error', () => undefined); // the harness disconnected

@@ -111,7 +111,7 @@ function valueOf(number: number): string {
 }
 
 function checkpointFiles(node: ServerNode): string[] {
-  const root = path.join(node.folder, 'checkpoints');
+  const root = path.join(node.directory, 'checkpoints');
   if (!existsSync(root)) return [];
   return readdirSync(root).flatMap((group) => readdirSync(path.join(root, group)));
 }
@@ -162,7 +162,9 @@ export async function killDuringCheckpoints(
   const client = await RespClient.connect(node.resp);
   for (const writer of writers) await writer.verify(client);
   client.close();
-  const said = /"(checkpoint is corrupt[^"]*|replica is suspect[^"]*|corrupt log records)"/.exec(node.log());
-  if (said !== null) throw new Error(`a kill must not corrupt any data, but the node logged: ${said[1]}`);
+  const logged = /"(checkpoint is corrupt[^"]*|replica is suspect[^"]*|corrupt log records)"/.exec(
+    node.log(),
+  );
+  if (logged !== null) throw new Error(`a kill must not corrupt any data, but the node logged: ${logged[1]}`);
   return tally(rounds);
 }

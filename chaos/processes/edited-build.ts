@@ -10,13 +10,13 @@ export interface Edit {
   readonly to: string;
 }
 
-/** Creates the build in `folder`, and returns the script to run. */
-export function makeEditedBuild(folder: string, ...edits: readonly Edit[]): string {
-  const built = path.join(folder, 'dist', 'src');
+/** Creates the build in `directory`, and returns the script to run. */
+export function makeEditedBuild(directory: string, ...edits: readonly Edit[]): string {
+  const built = path.join(directory, 'dist', 'src');
   mkdirSync(path.dirname(built), { recursive: true });
   cpSync('dist/src', built, { recursive: true });
-  cpSync('package.json', path.join(folder, 'package.json'));
-  for (const name of ['proto', 'node_modules']) symlinkSync(path.resolve(name), path.join(folder, name));
+  cpSync('package.json', path.join(directory, 'package.json'));
+  for (const name of ['proto', 'node_modules']) symlinkSync(path.resolve(name), path.join(directory, name));
   for (const edit of edits) apply(edit, built);
   return path.join(built, 'quorate.js');
 }

@@ -89,7 +89,7 @@ export class Running {
 }
 
 export class Sandbox {
-  readonly folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-it-'));
+  readonly directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-it-'));
   private readonly running: Running[] = [];
   /** Processes that were started elsewhere but must be killed on close. */
   private readonly pids: number[] = [];
@@ -99,7 +99,7 @@ export class Sandbox {
   constructor(readonly program = PROGRAM) {}
 
   path(...parts: string[]): string {
-    return path.join(this.folder, ...parts);
+    return path.join(this.directory, ...parts);
   }
 
   /** Runs the program and keeps it running. Standard input stays open until the test ends. */
@@ -112,7 +112,7 @@ export class Sandbox {
     const log = options.logTo === undefined ? null : openSync(options.logTo, 'a');
     const [command = '', ...rest] = [...wrap, process.execPath, program, ...words];
     const child = spawn(command, rest, {
-      cwd: this.folder,
+      cwd: this.directory,
       // These processes connect only to this machine, and extra CAs double the time that Node.js 20 takes to start.
       env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
       stdio: log === null ? ['pipe', 'pipe', 'pipe'] : ['pipe', log, log],
@@ -138,7 +138,7 @@ export class Sandbox {
     for (const running of this.running) await running.kill();
     await until(() => !this.pids.some(isAlive), 'all processes have exited');
     // Windows may keep a process's files locked for a moment after it exits.
-    rmSync(this.folder, { recursive: true, force: true, maxRetries: 10 });
+    rmSync(this.directory, { recursive: true, force: true, maxRetries: 10 });
   }
 }
 
@@ -149,7 +149,7 @@ export class ServerNode {
   program: string;
   /** A wrapper command that launches the node. */
   wrap: readonly string[] = [];
-  readonly folder: string;
+  readonly directory: string;
   readonly logFile: string;
 
   constructor(
@@ -158,10 +158,10 @@ export class ServerNode {
     readonly ports: Ports,
     private readonly join: readonly Ports[],
     private readonly extra: readonly string[] = [],
-    folder = `n${number}`,
+    directory = `n${number}`,
   ) {
     this.program = sandbox.program;
-    this.folder = sandbox.path(folder);
+    this.directory = sandbox.path(directory);
     this.logFile = sandbox.path(`n${number}.log`);
   }
 
@@ -190,7 +190,7 @@ export class ServerNode {
     const words = [
       'server',
       '--data',
-      this.folder,
+      this.directory,
       ...(isFirst ? [...flags, ...join, ...this.extra] : []),
       ...(STOPS_BY_INPUT ? ['--watch-parent'] : []),
       ...changes,
@@ -244,13 +244,13 @@ export async function statusOf(sandbox: Sandbox, grpc: string): Promise<StatusJs
 }
 
 /** Whether `/readyz` reports the node as ready. */
-export function saysReady(node: ServerNode): Promise<boolean> {
+export function reportsReady(node: ServerNode): Promise<boolean> {
   return answersHttp(`http://127.0.0.1:${node.ports.http}/readyz`);
 }
 
-/** Like `saysReady`, but for polling. Fails with the node's last log line if the node has exited. */
+/** Like `reportsReady`, but for polling. Fails with the node's last log line if the node has exited. */
 export function isReady(node: ServerNode): Promise<boolean> {
-  if (node.running?.isEnded !== true) return saysReady(node);
+  if (node.running?.isEnded !== true) return reportsReady(node);
   const last = node.log().trimEnd().split('\n').at(-1) ?? '';
   throw new Error(`node ${node.number} has exited: ${last}`);
 }

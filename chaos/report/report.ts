@@ -14,7 +14,7 @@ import {
   type ReportedFault,
 } from './reported-outages.js';
 import { secondsOf, type Second } from './seconds.js';
-import { groupsServing, replicaNodesOf, plansOf, leadershipsOf, type PlanSpan } from './story.js';
+import { groupsServing, replicaNodesOf, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
 
 /** Nodes are identified by their 1-based positions. A replacement node takes its predecessor's position. */
 export interface Report {

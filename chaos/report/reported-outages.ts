@@ -1,7 +1,7 @@
 /** Faults and slot range outages in the report's format. */
 import type { SlotRange } from '../../src/base/index.js';
 import type { Span } from './outages.js';
-import type { Leadership } from './story.js';
+import type { Leadership } from './run-events.js';
 
 export interface ReportedFault extends Span {
   readonly kind: string;

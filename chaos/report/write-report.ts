@@ -19,23 +19,23 @@ import { timelineOf } from './timeline.js';
 
 const LINES_AT_ONCE = 10_000;
 
-export function writeReport(folder: string, run: Evidence, report: Report): void {
-  const inFolder = (name: string): string => path.join(folder, name);
-  mkdirSync(inFolder('logs'), { recursive: true });
+export function writeReport(directory: string, run: Evidence, report: Report): void {
+  const inDirectory = (name: string): string => path.join(directory, name);
+  mkdirSync(inDirectory('logs'), { recursive: true });
   // An earlier run may have had more nodes. Any other files in the directory belong to the user.
-  for (const name of readdirSync(inFolder('logs')))
-    if (/^node-\d+\.log$/.test(name)) rmSync(inFolder(`logs/${name}`));
+  for (const name of readdirSync(inDirectory('logs')))
+    if (/^node-\d+\.log$/.test(name)) rmSync(inDirectory(`logs/${name}`));
   const details = report.checks.flatMap(({ name, problems }) =>
     problems.filter((problem) => problem.includes('\n')).map((problem) => `\n${name}: ${problem}`),
   );
   writeFileSync(
-    inFolder('summary.txt'),
+    inDirectory('summary.txt'),
     `${[...summaryOf(report), '', ...pausesOf(report), ...details].join('\n')}\n`,
   );
-  writeFileSync(inFolder('timeline.html'), timelineOf(report));
-  writeFileSync(inFolder('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
-  writeHistory(inFolder('history.jsonl'), run);
-  for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inFolder(`logs/node-${i + 1}.log`));
+  writeFileSync(inDirectory('timeline.html'), timelineOf(report));
+  writeFileSync(inDirectory('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
+  writeHistory(inDirectory('history.jsonl'), run);
+  for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inDirectory(`logs/node-${i + 1}.log`));
 }
 
 /** Writes in chunks, because a long run's history exceeds the maximum string length. */

@@ -21,14 +21,14 @@ import { pulse, warmUp } from '../clients/pulse.js';
 import { SdkWorker, type ClientContext } from '../clients/workers.js';
 import { CLIENT_WORKLOADS, MEMBERS, type ClientWorkload } from '../clients/workloads.js';
 import type { Evidence } from '../evidence.js';
-import { listOf, NONE, numberOf, UsageError, wholeOf } from '../options.js';
+import { listOf, NONE, numberOf, UsageError, parseInteger } from '../options.js';
 import { note, publish } from '../play.js';
 import { reportOf, type Report } from '../report/report.js';
-import { isEnded } from '../report/story.js';
+import { isEnded } from '../report/run-events.js';
 import { OPERATIONS_MAX, workersOf } from '../run.js';
 import { rangesOf, shardsWithSlots, tagsOf } from '../slot-ranges.js';
 import { checkAvailability } from '../verdict/check-availability.js';
-import { judgeFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/judge.js';
+import { checkFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/judge.js';
 import { Watch } from '../watch.js';
 import { OUTSIDE_FAULTS, OutsideFaults, type OutsideFault } from './outside-faults.js';
 import { OwnKeys } from './own-keys.js';
@@ -45,7 +45,7 @@ export interface RunningOptions {
   readonly seed: number;
   readonly faults: readonly OutsideFault[];
   readonly workloads: readonly ClientWorkload[];
-  readonly folder: string;
+  readonly directory: string;
 }
 
 export interface Target {
@@ -62,10 +62,10 @@ export function readRunningOptions(flags: ChaosFlags, drawSeed: () => number): R
     if (flags[name] !== undefined) throw new UsageError(`--${name} can't be used with a running cluster`);
   return {
     seconds: 60 * numberOf(flags.minutes ?? '5', 0.1, 600, 'minutes'),
-    seed: flags.seed === undefined ? drawSeed() : wholeOf(flags.seed, 0, 2 ** 32 - 1, 'seed'),
+    seed: flags.seed === undefined ? drawSeed() : parseInteger(flags.seed, 0, 2 ** 32 - 1, 'seed'),
     faults: flags.faults === NONE ? [] : listOf(flags.faults, OUTSIDE_FAULTS, 'faults', OUTSIDE_FAULTS),
     workloads: listOf(flags.workload, CLIENT_WORKLOADS, 'workload', CLIENT_WORKLOADS),
-    folder: path.resolve(flags.report ?? 'data/chaos'),
+    directory: path.resolve(flags.report ?? 'data/chaos'),
   };
 }
 
@@ -93,16 +93,16 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
   if (evidence === null || run.isInterrupted) return null;
   note(`checking ${evidence.history.operations.length} operations`);
   const errors = [...evidence.errors, ...run.leftOver.map((command) => `not undone: ${command}`)];
-  const story = reportOf(evidence, judgeFromOutside({ ...evidence, errors }));
-  const { seconds, seed, faults, workloads, folder } = options;
-  const availability = faults.length === 0 ? [] : [checkAvailability(story.ranges)];
+  const summary = reportOf(evidence, checkFromOutside({ ...evidence, errors }));
+  const { seconds, seed, faults, workloads, directory } = options;
+  const availability = faults.length === 0 ? [] : [checkAvailability(summary.ranges)];
   const report = {
-    ...story,
-    checks: [...story.checks, ...availability],
+    ...summary,
+    checks: [...summary.checks, ...availability],
     unchecked: run.unchecked,
     repeat: `${target.command} --minutes ${seconds / 60} --seed ${seed} --faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}`,
   };
-  publish(folder, evidence, report, target.print);
+  publish(directory, evidence, report, target.print);
   return report;
 }
 

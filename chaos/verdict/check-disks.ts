@@ -33,8 +33,8 @@ export function checkDisks(
         );
     }
     for (const file of files) {
-      const [folder = '', name = ''] = file.split('/');
-      if (!groups.has(folder))
+      const [directory = '', name = ''] = file.split('/');
+      if (!groups.has(directory))
         problems.push(`node ${node} keeps checkpoints/${file}, which belongs to none of its replicas`);
       else if (name.startsWith('tmp-')) problems.push(`node ${node} left checkpoints/${file} half written`);
     }

@@ -5,7 +5,7 @@
 import { isHandOverFault } from '../cluster/hand-overs.js';
 import { during } from '../report/outages.js';
 import { affectsNode, type ReportedFault } from '../report/reported-outages.js';
-import type { PlanSpan } from '../report/story.js';
+import type { PlanSpan } from '../report/run-events.js';
 import type { Check } from './check.js';
 
 /**

@@ -27,7 +27,7 @@ export function checkWatch(
     lastOfKey.set(key, version);
   }
   const delivered = new Set(events.map(nameOf));
-  const isExcused = (write: WatchedWrite): boolean => {
+  const mayBeMissed = (write: WatchedWrite): boolean => {
     const { key, version, fromMs } = write;
     const next = events.find((event) => event.key === key && event.version > version);
     return gaps.some((gap) => {
@@ -39,7 +39,7 @@ export function checkWatch(
     });
   };
   for (const write of writes)
-    if (!delivered.has(nameOf(write)) && !isExcused(write))
+    if (!delivered.has(nameOf(write)) && !mayBeMissed(write))
       problems.push(
         `${nameOf(write)} (shard ${shardsOf(write.key, write).join(' or ')}) was acknowledged, but never delivered`,
       );

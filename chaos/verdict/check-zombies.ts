@@ -27,8 +27,8 @@ export function findZombies(
       replicas.filter(({ group }) => group === id).map((replica) => ({ nodeId, ...replica })),
     );
     const leaders = here.filter(({ role }) => role === 'leader').map(({ nodeId }) => nodeId);
-    const strangers = here.filter(({ replica }) => !members.some((member) => member.replica === replica));
-    const problems = strangers.map(
+    const nonMembers = here.filter(({ replica }) => !members.some((member) => member.replica === replica));
+    const problems = nonMembers.map(
       ({ nodeId, replica }) => `node ${nodeId} runs replica ${replica} of shard ${id}, which is not a member`,
     );
     if (leaders.length !== 1)

@@ -2,7 +2,7 @@
 import type { PlanInfo } from '../../src/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
-import { groupsServing, isEnded, plansOf } from '../report/story.js';
+import { groupsServing, isEnded, plansOf } from '../report/run-events.js';
 import { slotOf } from '../slot-ranges.js';
 import type { WatchFindings } from '../clients/key-watcher.js';
 import { isHandOverFault } from '../cluster/hand-overs.js';
@@ -73,7 +73,7 @@ export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
 const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
 
 /** The checks that are possible against an existing cluster. */
-export function judgeFromOutside(run: Evidence): Check[] {
+export function checkFromOutside(run: Evidence): Check[] {
   const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
   const counts = { ...watchedCounts(run), nearHits: null };
   const checks = [

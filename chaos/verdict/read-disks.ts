@@ -27,13 +27,13 @@ const SILENT: Logger = {
   child: () => SILENT,
 };
 
-export async function readDisk(node: number, folder: string): Promise<DiskContents> {
-  const store = await open(folder);
+export async function readDisk(node: number, directory: string): Promise<DiskContents> {
+  const store = await open(directory);
   const replicas = store.recovered.groups.map(({ group, replica }) => ({ group, replica }));
   await new Promise<void>((resolve, reject) =>
     store.close((error) => (error === null ? resolve() : reject(error))),
   );
-  const root = path.join(folder, 'checkpoints');
+  const root = path.join(directory, 'checkpoints');
   const groups = existsSync(root) ? readdirSync(root) : [];
   const files = groups.flatMap((group) =>
     readdirSync(path.join(root, group)).map((name) => `${group}/${name}`),
@@ -41,11 +41,11 @@ export async function readDisk(node: number, folder: string): Promise<DiskConten
   return { node, replicas, files };
 }
 
-function open(folder: string): Promise<LogStore> {
+function open(directory: string): Promise<LogStore> {
   return new Promise((resolve, reject) =>
     openLogStore(
       {
-        folder,
+        directory,
         ...levelLog(memoryPlan(0).journalBytes),
         entropy: createSystemEntropy(),
         files: nodeFiles,

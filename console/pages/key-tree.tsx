@@ -57,29 +57,37 @@ export function KeyTree(props: TreeProps): VNode {
 function groupKeys(
   keys: readonly ListedKey[],
   path: string,
-): { folders: [string, ListedKey[]][]; leaves: ListedKey[] } {
+): { directories: [string, ListedKey[]][]; leaves: ListedKey[] } {
   const groups = new Map<string, ListedKey[]>();
-  const folderOf = ({ name }: ListedKey): string => name.slice(0, name.indexOf(':', path.length) + 1);
+  const directoryOf = ({ name }: ListedKey): string => name.slice(0, name.indexOf(':', path.length) + 1);
   for (const key of keys) {
-    const group = groups.get(folderOf(key)) ?? [];
+    const group = groups.get(directoryOf(key)) ?? [];
     group.push(key);
-    groups.set(folderOf(key), group);
+    groups.set(directoryOf(key), group);
   }
-  const folders = new Map([...groups].filter(([folder, group]) => folder !== '' && group.length > 1));
-  return { folders: [...folders], leaves: keys.filter((key) => !folders.has(folderOf(key))) };
+  const directories = new Map(
+    [...groups].filter(([directory, group]) => directory !== '' && group.length > 1),
+  );
+  return { directories: [...directories], leaves: keys.filter((key) => !directories.has(directoryOf(key))) };
 }
 
 function Level(props: LevelProps): VNode {
   const { keys, path, prefix, selected } = props;
   const [rowsMax, setRowsMax] = useState(PAGE_ROWS);
-  const { folders, leaves } = useMemo(() => groupKeys(keys, path), [keys, path]);
-  const shown = useMemo(() => leaves.slice(0, Math.max(0, rowsMax - folders.length)), [leaves, rowsMax]);
+  const { directories, leaves } = useMemo(() => groupKeys(keys, path), [keys, path]);
+  const shown = useMemo(() => leaves.slice(0, Math.max(0, rowsMax - directories.length)), [leaves, rowsMax]);
   const infos = useKeyInfos(shown);
-  const hiddenRows = folders.length + leaves.length - rowsMax;
+  const hiddenRows = directories.length + leaves.length - rowsMax;
   return (
     <ul>
-      {folders.slice(0, rowsMax).map(([folder, group]) => (
-        <Folder key={folder} {...props} keys={group} path={folder} label={folder.slice(path.length)} />
+      {directories.slice(0, rowsMax).map(([directory, group]) => (
+        <Directory
+          key={directory}
+          {...props}
+          keys={group}
+          path={directory}
+          label={directory.slice(path.length)}
+        />
       ))}
       {shown.map(({ id, name }) => {
         const { found, type = NONE, bytes, ttlMs } = infos.get(id) ?? {};
@@ -109,7 +117,7 @@ function Level(props: LevelProps): VNode {
   );
 }
 
-function Folder(props: LevelProps & { readonly label: string }): VNode {
+function Directory(props: LevelProps & { readonly label: string }): VNode {
   const { keys, path, label, selected, isComplete } = props;
   const [isOpen, setOpen] = useState(() => keys.some(({ id }) => id === selected));
   return (

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import { hasSlots } from '../../src/base/index.js';
-import { isMoveOver, isOver } from '../../src/operations/plans.js';
+import { isMoveFinished, isOver } from '../../src/operations/plans.js';
 import { findWeakShards, shardsWithSlots } from '../../src/operations/health.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
@@ -114,7 +114,7 @@ function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
   const states = new Map<number, [string, Tone]>();
   for (const { id } of short) states.set(id, ['replica missing', 'warning']);
   for (const { group, phase } of cluster.plans.flatMap(({ moves }) => moves))
-    if (phase !== 'planned' && !isMoveOver(phase)) states.set(group, ['moving', 'busy']);
+    if (phase !== 'planned' && !isMoveFinished(phase)) states.set(group, ['moving', 'busy']);
   for (const shard of cluster.shards) if (!hasSlots(shard)) states.set(shard.id, ['to be deleted', 'plain']);
   for (const { handOver } of cluster.plans.filter((plan) => !isOver(plan))) {
     if (handOver === undefined || ['cleaning', 'over'].includes(handOver.phase) || handOver.source === 0)

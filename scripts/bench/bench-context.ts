@@ -1,4 +1,4 @@
-/** What the benchmark suites share: the context of a run, temporary folders, and option parsing. */
+/** What the benchmark suites share: the context of a run, temporary directories, and option parsing. */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
@@ -53,14 +53,17 @@ export function numberOption(name: string, text: string, min: number, max: numbe
   throw new UsageError(`--${name}: expected a number from ${min} to ${max}, got "${text}"`);
 }
 
-/** Calls `use` with an empty folder, which is removed afterwards. */
-export async function inFolder<T>(context: BenchContext, use: (folder: string) => Promise<T>): Promise<T> {
+/** Calls `use` with an empty directory, which is removed afterwards. */
+export async function inDirectory<T>(
+  context: BenchContext,
+  use: (directory: string) => Promise<T>,
+): Promise<T> {
   mkdirSync(context.scratch, { recursive: true });
-  const folder = mkdtempSync(path.join(context.scratch, 'turn-'));
+  const directory = mkdtempSync(path.join(context.scratch, 'turn-'));
   try {
-    return await use(folder);
+    return await use(directory);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -1,4 +1,4 @@
-/** `npm run bench -- SUITE`: picks the suite, gives it a temporary folder, cleans up after it, and sets the exit code. */
+/** `npm run bench -- SUITE`: picks the suite, gives it a temporary directory, cleans up after it, and sets the exit code. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

@@ -63,37 +63,38 @@ const NODES = 3;
 const COMMAND_MS_MAX = 20_000;
 
 export async function runTurn(round: Round, turn: Turn, rows: readonly Row[]): Promise<void> {
-  const folder = path.join(round.context.scratch, `${turn}-${round.number}`);
-  mkdirSync(folder, { recursive: true });
+  const directory = path.join(round.context.scratch, `${turn}-${round.number}`);
+  mkdirSync(directory, { recursive: true });
   try {
-    await TURN_OF[turn](round, rotate(rows, round.number), folder);
+    await TURN_OF[turn](round, rotate(rows, round.number), directory);
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
     round.print(`${turn}: ${why}`);
     for (const row of rows) if (round.results.of(row.id).length === 0) round.results.reject(row.id, why);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
-const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder: string) => Promise<void>>> =
-  {
-    etcd: etcdTurn,
-    cluster: clusterTurn,
-    oneshard: (round, rows, folder) => clusterTurn(round, rows, folder, 1),
-    tls: tlsTurn,
-    acl: aclTurn,
-    unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
-    sdk: sdkTurn,
-    redis: redisTurn,
-    memcached: memcachedTurn,
-    single: singleTurn,
-    floor: floorTurn,
-    idle: idleTurn,
-    idle3: idleClusterTurn,
-    transfer: transferTurn,
-    failover: failoverTurn,
-  };
+const TURN_OF: Readonly<
+  Record<Turn, (round: Round, rows: readonly Row[], directory: string) => Promise<void>>
+> = {
+  etcd: etcdTurn,
+  cluster: clusterTurn,
+  oneshard: (round, rows, directory) => clusterTurn(round, rows, directory, 1),
+  tls: tlsTurn,
+  acl: aclTurn,
+  unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
+  sdk: sdkTurn,
+  redis: redisTurn,
+  memcached: memcachedTurn,
+  single: singleTurn,
+  floor: floorTurn,
+  idle: idleTurn,
+  idle3: idleClusterTurn,
+  transfer: transferTurn,
+  failover: failoverTurn,
+};
 
 async function measureRows(
   round: Round,
@@ -146,9 +147,9 @@ async function warmUp(round: Round, all: readonly Row[], measure: Measure): Prom
   }
 }
 
-async function etcdTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+async function etcdTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const { context } = round;
-  const etcd = await startEtcd(context, folder);
+  const etcd = await startEtcd(context, directory);
   try {
     if (rows.some((row) => row.load === 'reads')) await fillEtcd(context, etcd.endpoints);
     await measureRows(
@@ -162,9 +163,9 @@ async function etcdTurn(round: Round, rows: readonly Row[], folder: string): Pro
   }
 }
 
-async function redisTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+async function redisTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const { context } = round;
-  const redis = await startRedis(context, folder);
+  const redis = await startRedis(context, directory);
   const target = { port: redis.port, cluster: false, keys: context.options.keys };
   const addresses = addressesOf([redis.port]);
   const drive = (row: Row): Promise<Driven> => {
@@ -182,8 +183,8 @@ async function redisTurn(round: Round, rows: readonly Row[], folder: string): Pr
   }
 }
 
-async function memcachedTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const memcached = await startMemcached(round.context, folder);
+async function memcachedTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
+  const memcached = await startMemcached(round.context, directory);
   const target = { address: memcached.address, protocol: 'memcached', pids: memcached.pids } as const;
   try {
     await measureRows(
@@ -197,8 +198,8 @@ async function memcachedTurn(round: Round, rows: readonly Row[], folder: string)
   }
 }
 
-async function singleTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const node = await startSingle(round.context, folder, 16);
+async function singleTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
+  const node = await startSingle(round.context, directory, 16);
   const port = node.forwardPorts[0] ?? 0;
   try {
     await measureRows(round, rows, node, (row) => measurePlainRow(round, row, port, node.pids));
@@ -207,8 +208,8 @@ async function singleTurn(round: Round, rows: readonly Row[], folder: string): P
   }
 }
 
-async function floorTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const floor = await startFloor(round.context, folder);
+async function floorTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
+  const floor = await startFloor(round.context, directory);
   const { port, pids } = floor;
   try {
     await fillResp(round.context, { addresses: addressesOf([port]), slotMap: false, pids });
@@ -244,9 +245,9 @@ function drivePlain(
   return driveRedisBenchmark(context, row, pids, target, beforeMeasuring);
 }
 
-async function idleTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+async function idleTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const { context } = round;
-  const node = await startSingle(context, folder, IDLE_SHARDS);
+  const node = await startSingle(context, directory, IDLE_SHARDS);
   try {
     await sleep(IDLE_SETTLE_MS);
     await measureRows(round, rows, node, () => measureIdle(context, node.pids));
@@ -264,9 +265,9 @@ async function measureIdle(context: BenchContext, pids: readonly number[]): Prom
   return figureSample((100 * used) / seconds, '% of a core', used);
 }
 
-async function idleClusterTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+async function idleClusterTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const { context } = round;
-  const cluster = await startCluster(context, folder, IDLE_SHARDS);
+  const cluster = await startCluster(context, directory, IDLE_SHARDS);
   try {
     await sleep(IDLE_SETTLE_MS);
     await measureRows(round, rows, cluster, (row) =>
@@ -297,8 +298,8 @@ async function measureKilledNode(cluster: RunningQuorate): Promise<Sample> {
 }
 
 /** The load continues until the last transfer finishes. */
-async function transferTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const cluster = await startCluster(round.context, folder);
+async function transferTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
+  const cluster = await startCluster(round.context, directory);
   const { pids, grpcPorts, forwardPorts } = cluster;
   const addresses = addressesOf(forwardPorts);
   const context = { ...round.context, options: { ...round.context.options, seconds: TRANSFER_LOAD_SECONDS } };
@@ -336,8 +337,13 @@ async function failoverTurn(round: Round, rows: readonly Row[]): Promise<void> {
   });
 }
 
-async function clusterTurn(round: Round, rows: readonly Row[], folder: string, shards = 16): Promise<void> {
-  const cluster = await startCluster(round.context, folder, shards);
+async function clusterTurn(
+  round: Round,
+  rows: readonly Row[],
+  directory: string,
+  shards = 16,
+): Promise<void> {
+  const cluster = await startCluster(round.context, directory, shards);
   try {
     await measureCluster(round, rows, cluster);
   } finally {
@@ -346,8 +352,8 @@ async function clusterTurn(round: Round, rows: readonly Row[], folder: string, s
 }
 
 /** These rows get their own cluster, because a million items would affect the other rows. */
-async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const cluster = await startCluster(round.context, folder);
+async function sdkTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
+  const cluster = await startCluster(round.context, directory);
   try {
     await measureRows(round, rows, cluster, async (row) => {
       const [figure, ...moreFigures] = await driveSdkCase(round.context, row, addressesOf(cluster.grpcPorts));
@@ -360,16 +366,22 @@ async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Prom
 }
 
 /** Uses certificates from `quorate cert`. `quorate init` and the metrics requests don't use TLS. */
-async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+async function tlsTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const { context } = round;
   for (const args of [['ca'], ['node', '127.0.0.1']]) {
     const command = [process.execPath, context.program, 'cert', ...args];
-    await context.children.run('quorate cert', command, COMMAND_MS_MAX, folder);
+    await context.children.run('quorate cert', command, COMMAND_MS_MAX, directory);
   }
-  const file = (name: string): string => path.join(folder, 'certs', name);
+  const file = (name: string): string => path.join(directory, 'certs', name);
   const ca = file('ca.crt');
   const own = ['--tls-cert', file('127.0.0.1.crt'), '--tls-key', file('127.0.0.1.key'), '--tls-ca', ca];
-  const cluster = await startCluster(context, folder, 16, [...own, '--tls-grpc', 'off', '--tls-http', 'off']);
+  const cluster = await startCluster(context, directory, 16, [
+    ...own,
+    '--tls-grpc',
+    'off',
+    '--tls-http',
+    'off',
+  ]);
   try {
     await measureSpread(round, rows, cluster, ca);
   } finally {
@@ -381,9 +393,9 @@ async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Prom
  * Measures the cost of ACL checks. The clients connect as the `default` user, whose last key pattern is the only one
  * that matches their keys. The user's quotas are too high to be reached.
  */
-function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+function aclTurn(round: Round, rows: readonly Row[], directory: string): Promise<void> {
   const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
-  return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, folder);
+  return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, directory);
 }
 
 /** Runs a `quorate` command against a new cluster, and then measures the rows with `measureSpread`. */
@@ -391,10 +403,10 @@ async function turnAfter(
   args: readonly string[],
   round: Round,
   rows: readonly Row[],
-  folder: string,
+  directory: string,
 ): Promise<void> {
   const { context } = round;
-  const cluster = await startCluster(context, folder, 16);
+  const cluster = await startCluster(context, directory, 16);
   try {
     const command = [
       process.execPath,
@@ -403,7 +415,7 @@ async function turnAfter(
       '--endpoint',
       addressesOf(cluster.grpcPorts).join(),
     ];
-    await context.children.run(`quorate ${args[0]}`, command, COMMAND_MS_MAX, folder);
+    await context.children.run(`quorate ${args[0]}`, command, COMMAND_MS_MAX, directory);
     await measureSpread(round, rows, cluster, '');
   } finally {
     await cluster.stop();

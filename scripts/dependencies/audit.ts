@@ -12,7 +12,7 @@ export interface AuditVerdict {
 
 interface Vulnerability {
   readonly severity: string;
-  /** The folders of the affected copies of the package. */
+  /** The directories of the affected copies of the package. */
   readonly nodes: readonly string[];
 }
 
@@ -25,9 +25,11 @@ interface AuditOutput {
 export function checkAudit(output: string, packages: readonly LockedPackage[]): AuditVerdict {
   const { vulnerabilities, message } = parse(output);
   if (vulnerabilities !== undefined) {
-    const unshipped = new Set(packages.filter(({ isShipped }) => !isShipped).map(({ folder }) => folder));
+    const unshipped = new Set(
+      packages.filter(({ isShipped }) => !isShipped).map(({ directory }) => directory),
+    );
     const found = Object.entries(vulnerabilities)
-      .filter(([, { nodes }]) => nodes.some((folder) => !unshipped.has(folder)))
+      .filter(([, { nodes }]) => nodes.some((directory) => !unshipped.has(directory)))
       .map(([name, { severity }]) => `${name} (${severity})`);
     return found.length === 0
       ? { outcome: 'ok', text: 'no shipped package has a known vulnerability' }

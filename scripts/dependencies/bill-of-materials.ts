@@ -8,7 +8,7 @@ export function billOfMaterials(lock: LockFile) {
   const shipped = packagesOf(lock)
     .filter(({ isShipped }) => isShipped)
     .map(componentOf);
-  // One version of a package may be installed in several folders.
+  // One version of a package may be installed in several directories.
   const distinct = new Map(shipped.map((component) => [component.purl, component]));
   const own = componentOf({ ...lock.packages[''], name: lock.name, version: lock.version });
   return {
@@ -25,7 +25,7 @@ function componentOf({
   version,
   license,
   integrity = '',
-}: Omit<LockedPackage, 'folder' | 'isShipped'>) {
+}: Omit<LockedPackage, 'directory' | 'isShipped'>) {
   const digest = /sha512-(\S+)/.exec(integrity)?.[1];
   return {
     type: 'library',

@@ -27,7 +27,7 @@ export interface LockFile {
 
 export interface LockedPackage extends LockEntry {
   readonly name: string;
-  readonly folder: string;
+  readonly directory: string;
   /** Whether users get the package: in a bundle, as a dependency, or in the container image. */
   readonly isShipped: boolean;
 }
@@ -37,42 +37,42 @@ export function readLockFile(): LockFile {
 }
 
 export function packagesOf(lock: LockFile): LockedPackage[] {
-  const shipped = shippedFolders(lock);
+  const shipped = shippedDirectories(lock);
   return Object.entries(lock.packages)
-    .filter(([folder]) => folder !== '')
-    .map(([folder, entry]) => ({
-      name: folder.replace(/^.*node_modules\//, ''),
+    .filter(([directory]) => directory !== '')
+    .map(([directory, entry]) => ({
+      name: directory.replace(/^.*node_modules\//, ''),
       ...entry,
-      folder,
-      isShipped: shipped.has(folder),
+      directory,
+      isShipped: shipped.has(directory),
     }));
 }
 
-function shippedFolders({ packages }: LockFile): Set<string> {
-  const folders = new Set(['']);
-  // The loop also visits the folders that it adds.
-  for (const folder of folders) {
+function shippedDirectories({ packages }: LockFile): Set<string> {
+  const directories = new Set(['']);
+  // The loop also visits the directories that it adds.
+  for (const directory of directories) {
     const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } =
-      packages[folder] ?? {};
+      packages[directory] ?? {};
     const peers = Object.keys(peerDependencies ?? {});
     const names = [
       ...Object.keys({ ...dependencies, ...optionalDependencies }),
       // npm doesn't install optional peer dependencies, but the container image includes those of the project itself.
-      ...(folder === ''
+      ...(directory === ''
         ? [...peers, ...BUNDLED_PACKAGES]
         : peers.filter((name) => peerDependenciesMeta?.[name]?.optional !== true)),
     ];
     for (const name of names) {
-      const found = candidateFolders(folder, name).find((candidate) => candidate in packages);
-      if (found !== undefined) folders.add(found);
+      const found = candidateDirectories(directory, name).find((candidate) => candidate in packages);
+      if (found !== undefined) directories.add(found);
     }
   }
-  return folders;
+  return directories;
 }
 
-/** Returns the folders in which Node.js looks for a package, nearest first. */
-function candidateFolders(from: string, name: string): string[] {
+/** Returns the directories in which Node.js looks for a package, nearest first. */
+function candidateDirectories(from: string, name: string): string[] {
   if (from === '') return [`node_modules/${name}`];
   const parent = from.slice(0, Math.max(0, from.lastIndexOf('/node_modules/')));
-  return [`${from}/node_modules/${name}`, ...candidateFolders(parent, name)];
+  return [`${from}/node_modules/${name}`, ...candidateDirectories(parent, name)];
 }

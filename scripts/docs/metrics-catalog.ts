@@ -28,10 +28,10 @@ const NAME = /^[a-z][a-z0-9_]*$/;
 type Registration = Pick<CatalogedMetric, 'kind' | 'labels'>;
 
 export function metricsCatalog(root = path.resolve(import.meta.dirname, '..', '..')): CatalogedMetric[] {
-  const folder = path.join(root, 'src');
-  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
+  const directory = path.join(root, 'src');
+  const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
   const sources = files
-    .map((file) => readFileSync(path.join(folder, file), 'utf8'))
+    .map((file) => readFileSync(path.join(directory, file), 'utf8'))
     .filter((text) => /metrics|registry|_HELP/i.test(text))
     .map((text, i) => ts.createSourceFile(`${i}.ts`, text, ts.ScriptTarget.Latest, true));
   const allTexts = sources.flatMap(constantTexts);

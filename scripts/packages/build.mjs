@@ -18,8 +18,8 @@ import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
 import { EXTERNAL_PACKAGES, licensesOf, root } from './bundling.mjs';
 
 const modules = path.join(root, 'dist', 'src');
-const clientFolder = path.join(root, 'packages', 'client');
-const manifest = JSON.parse(readFileSync(path.join(clientFolder, 'package.json'), 'utf8'));
+const clientDirectory = path.join(root, 'packages', 'client');
+const manifest = JSON.parse(readFileSync(path.join(clientDirectory, 'package.json'), 'utf8'));
 const clientExternals = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
 
 const EXTENSIONS = { cjs: '.js', esm: '.mjs' };
@@ -77,14 +77,14 @@ const withoutProtoLoader = {
 };
 
 /** Bundles the entry points, and returns their source files. */
-async function bundle(entries, folder, format, { plugins, external }) {
+async function bundle(entries, directory, format, { plugins, external }) {
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: Object.entries(entries).map(([name, file]) => ({
       in: path.join(modules, `${file}.js`),
       out: name,
     })),
-    outdir: folder,
+    outdir: directory,
     outExtension: { '.js': EXTENSIONS[format] },
     bundle: true,
     platform: 'node',
@@ -103,15 +103,15 @@ async function bundle(entries, folder, format, { plugins, external }) {
  * Copies a file's type declarations and everything that they import. Throws if they need a package that users don't
  * get.
  */
-function copyTypes(file, folder, copied) {
+function copyTypes(file, directory, copied) {
   if (copied.has(file)) return;
   copied.add(file);
   const text = readFileSync(path.join(modules, `${file}.d.ts`), 'utf8');
-  cpSync(path.join(modules, `${file}.d.ts`), path.join(folder, `${file}.d.ts`));
+  cpSync(path.join(modules, `${file}.d.ts`), path.join(directory, `${file}.d.ts`));
   const code = text.replaceAll(/\/\*[^]*?\*\//g, '');
   for (const [, , imported] of code.matchAll(/\b(?:from |import[ (])(['"])(.+?)\1/g)) {
     if (imported.startsWith('.'))
-      copyTypes(path.join(path.dirname(file), imported.replace(/\.js$/, '')), folder, copied);
+      copyTypes(path.join(path.dirname(file), imported.replace(/\.js$/, '')), directory, copied);
     else if (!isBuiltin(imported) && !isIn(clientExternals, imported)) {
       throw new Error(
         `the public types in src/${file}.ts need ${imported}: remove the import, or add the package to packages/client/package.json`,
@@ -124,36 +124,36 @@ function copyTypes(file, folder, copied) {
  * There is only one set of declarations, in CommonJS form, which ES modules can import too. So a class has the same
  * type in both formats.
  */
-function writeTypes(entries, folder, extensions) {
+function writeTypes(entries, directory, extensions) {
   const copied = new Set();
   for (const [name, file] of Object.entries(entries)) {
-    copyTypes(file, path.join(folder, 'types'), copied);
+    copyTypes(file, path.join(directory, 'types'), copied);
     for (const extension of extensions)
-      writeFileSync(path.join(folder, `${name}${extension}`), `export * from './types/${file}.js';\n`);
+      writeFileSync(path.join(directory, `${name}${extension}`), `export * from './types/${file}.js';\n`);
   }
 }
 
-function emptyFolder(folder) {
-  rmSync(folder, { recursive: true, force: true });
-  mkdirSync(folder, { recursive: true });
-  return folder;
+function emptyDirectory(directory) {
+  rmSync(directory, { recursive: true, force: true });
+  mkdirSync(directory, { recursive: true });
+  return directory;
 }
 
 async function buildClient() {
-  const folder = emptyFolder(path.join(clientFolder, 'dist'));
+  const directory = emptyDirectory(path.join(clientDirectory, 'dist'));
   const external = clientExternals;
   const sources = await Promise.all([
-    bundle(CLIENT_ENTRIES, folder, 'cjs', { external, plugins: [withoutProtoLoader] }),
-    bundle(CLIENT_ENTRIES, folder, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
+    bundle(CLIENT_ENTRIES, directory, 'cjs', { external, plugins: [withoutProtoLoader] }),
+    bundle(CLIENT_ENTRIES, directory, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
   ]);
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(sources.flat()));
-  writeTypes(CLIENT_ENTRIES, folder, ['.d.ts', '.d.mts']);
-  cpSync(path.join(root, 'LICENSE'), path.join(clientFolder, 'LICENSE'));
+  writeFileSync(path.join(directory, 'LICENSES'), licensesOf(sources.flat()));
+  writeTypes(CLIENT_ENTRIES, directory, ['.d.ts', '.d.mts']);
+  cpSync(path.join(root, 'LICENSE'), path.join(clientDirectory, 'LICENSE'));
 }
 
 /** Uses rolldown, because esbuild can't share code between CommonJS entries, and two of them contain the whole server. */
 async function buildServer() {
-  const folder = emptyFolder(path.join(root, 'dist', 'cjs'));
+  const directory = emptyDirectory(path.join(root, 'dist', 'cjs'));
   const entries = { ...CLIENT_ENTRIES, ...SERVER_ENTRIES };
   const bundler = await rolldown({
     cwd: root,
@@ -165,15 +165,15 @@ async function buildServer() {
     logLevel: 'warn',
   });
   const { output } = await bundler.write({
-    dir: folder,
+    dir: directory,
     format: 'cjs',
     strict: true,
     comments: false,
     chunkFileNames: 'parts/[hash].cjs', // `quorate/*` exports only `.js` files
   });
-  writeFileSync(path.join(folder, 'LICENSES'), licensesOf(output.flatMap(({ moduleIds }) => moduleIds)));
-  writeFileSync(path.join(folder, 'package.json'), '{ "type": "commonjs" }\n');
-  writeTypes(entries, folder, ['.d.ts']);
+  writeFileSync(path.join(directory, 'LICENSES'), licensesOf(output.flatMap(({ moduleIds }) => moduleIds)));
+  writeFileSync(path.join(directory, 'package.json'), '{ "type": "commonjs" }\n');
+  writeTypes(entries, directory, ['.d.ts']);
   for (const { name, exports } of output.filter(({ isEntry }) => isEntry)) {
     const entry = path.join(root, 'dist', 'entries', name);
     writeFileSync(`${entry}.js`, `export { ${exports.join(', ')} } from '../cjs/${name}.js';\n`);

@@ -13,16 +13,18 @@ export const EXTERNAL_PACKAGES = ['classic-level', 'lz4-napi', '@aws-sdk/client-
 
 /** The licenses of all packages that these files belong to. */
 export function licensesOf(files) {
-  const folders = new Set(
+  const directories = new Set(
     files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file.replaceAll(path.sep, '/'))?.[0]),
   );
-  folders.delete(undefined);
-  const texts = [...folders].sort().map((folder) => {
+  directories.delete(undefined);
+  const texts = [...directories].sort().map((directory) => {
     const { name, version, license } = JSON.parse(
-      readFileSync(path.resolve(root, folder, 'package.json'), 'utf8'),
+      readFileSync(path.resolve(root, directory, 'package.json'), 'utf8'),
     );
-    const file = readdirSync(path.resolve(root, folder)).find((entry) => /^licen[cs]e/iu.test(entry));
-    const text = file ? readFileSync(path.resolve(root, folder, file), 'utf8').trim() : `License: ${license}`;
+    const file = readdirSync(path.resolve(root, directory)).find((entry) => /^licen[cs]e/iu.test(entry));
+    const text = file
+      ? readFileSync(path.resolve(root, directory, file), 'utf8').trim()
+      : `License: ${license}`;
     return `${name} ${version}\n\n${text}\n`;
   });
   return texts.join(`\n${'-'.repeat(80)}\n\n`);

@@ -5,9 +5,9 @@ import path from 'node:path';
 
 import { VERSION } from '../../src/base/index.js';
 
-export const RELEASE_FOLDER = path.resolve('build', 'release');
+export const RELEASE_DIRECTORY = path.resolve('build', 'release');
 
-const inRelease = (name: string): string => path.join(RELEASE_FOLDER, name);
+const inRelease = (name: string): string => path.join(RELEASE_DIRECTORY, name);
 
 export const ARTIFACTS = {
   server: inRelease(`quorate-${VERSION}.tgz`),

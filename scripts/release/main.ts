@@ -20,8 +20,8 @@ import path from 'node:path';
 import { Command } from 'commander';
 
 import { VERSION } from '../../src/base/index.js';
-import { apparentBytes, ARTIFACTS, installInNewProject, RELEASE_FOLDER } from './artifacts.js';
-import { CHART_FOLDER, declaredVersions, versionProblems } from './versions.js';
+import { apparentBytes, ARTIFACTS, installInNewProject, RELEASE_DIRECTORY } from './artifacts.js';
+import { CHART_DIRECTORY, declaredVersions, versionProblems } from './versions.js';
 
 const INSTALLED_BYTES_MAX = 40_000_000;
 const ARCHIVE_TESTS = [
@@ -57,12 +57,12 @@ function checkPrerequisites(): void {
 }
 
 function buildArtifacts(): void {
-  mkdirSync(RELEASE_FOLDER, { recursive: true });
+  mkdirSync(RELEASE_DIRECTORY, { recursive: true });
   // Helm gives the chart the same file name as the server's archive, so it is packaged first and renamed.
-  run('helm', ['package', CHART_FOLDER, '--destination', RELEASE_FOLDER]);
+  run('helm', ['package', CHART_DIRECTORY, '--destination', RELEASE_DIRECTORY]);
   renameSync(ARTIFACTS.server, ARTIFACTS.chart);
   run(process.execPath, ['scripts/build.mjs']);
-  run('npm', ['pack', '--silent', '--pack-destination', RELEASE_FOLDER, '.', './packages/client']);
+  run('npm', ['pack', '--silent', '--pack-destination', RELEASE_DIRECTORY, '.', './packages/client']);
   copyFileSync('dist/sbom.cdx.json', ARTIFACTS.sbom);
 }
 
@@ -89,10 +89,10 @@ function writeChecksums(): void {
   const lines = Object.values(ARTIFACTS).map(
     (file) => `${createHash('sha256').update(readFileSync(file)).digest('hex')}  ${path.basename(file)}\n`,
   );
-  writeFileSync(path.join(RELEASE_FOLDER, 'SHA256SUMS'), lines.join(''));
+  writeFileSync(path.join(RELEASE_DIRECTORY, 'SHA256SUMS'), lines.join(''));
 }
 
-rmSync(RELEASE_FOLDER, { recursive: true, force: true });
+rmSync(RELEASE_DIRECTORY, { recursive: true, force: true });
 checkPrerequisites();
 buildArtifacts();
 const installedBytes = measureInstalledBytes();

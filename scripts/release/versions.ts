@@ -5,21 +5,21 @@ import { parse } from 'yaml';
 import { VERSION } from '../../src/base/index.js';
 import { readLockFile } from '../dependencies/locked-packages.js';
 
-export const CHART_FOLDER = 'deploy/helm/quorate';
+export const CHART_DIRECTORY = 'deploy/helm/quorate';
 
 /** Returns each declared version, keyed by where it is declared. */
 export function declaredVersions(): Record<string, unknown> {
   // JSON is valid YAML.
   const read = (file: string) =>
     parse(readFileSync(file, 'utf8')) as { version?: string; appVersion?: string };
-  const chart = read(`${CHART_FOLDER}/Chart.yaml`);
+  const chart = read(`${CHART_DIRECTORY}/Chart.yaml`);
   return {
     'package.json': read('package.json').version,
     'package-lock.json': readLockFile().version,
     'packages/client/package.json': read('packages/client/package.json').version,
     'src/base/node-info.ts': VERSION,
-    [`${CHART_FOLDER}/Chart.yaml (version)`]: chart.version,
-    [`${CHART_FOLDER}/Chart.yaml (appVersion)`]: chart.appVersion,
+    [`${CHART_DIRECTORY}/Chart.yaml (version)`]: chart.version,
+    [`${CHART_DIRECTORY}/Chart.yaml (appVersion)`]: chart.appVersion,
   };
 }
 

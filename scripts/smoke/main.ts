@@ -118,7 +118,7 @@ async function createCluster(): Promise<void> {
 async function runClient(runtime: Runtime): Promise<void> {
   const [program, ...flags] = RUNTIMES[runtime];
   const words = [...flags, 'client.mjs', runtime, first.grpc, PASSWORD];
-  const client = new Running(spawn(program, words, { cwd: sandbox.folder }));
+  const client = new Running(spawn(program, words, { cwd: sandbox.directory }));
   try {
     await client.untilPrinted('waiting for a node to be killed');
     await first.kill();

@@ -264,7 +264,7 @@ export class AccessControl {
 
   private open(login: Login): Login | LoginRefusal {
     const { principal, client } = login;
-    const message = principal.refusalOfConnection();
+    const message = principal.connectionRefusal();
     if (message === '') {
       principal.logins.add(login);
       return login;

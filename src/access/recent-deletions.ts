@@ -15,7 +15,7 @@ const FOUND_MAX = 8;
 
 export class RecentDeletions {
   private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
-  private readonly isOfAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
+  private readonly isForAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
   private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
   // These arrays hold strings that already exist. Holding the login instead would keep its whole connection in memory.
   private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
@@ -28,11 +28,11 @@ export class RecentDeletions {
   addKey(login: Login, command: string, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     const at = this.add(login, command, nowMs);
     this.hashes[at] = hashBytes(bytes, start, end);
-    this.isOfAllKeys[at] = 0;
+    this.isForAllKeys[at] = 0;
   }
 
   addAllKeys(login: Login, command: string, nowMs: MonoMs): void {
-    this.isOfAllKeys[this.add(login, command, nowMs)] = 1;
+    this.isForAllKeys[this.add(login, command, nowMs)] = 1;
   }
 
   /**
@@ -44,9 +44,9 @@ export class RecentDeletions {
     const [ofKey, ofAllKeys] = [new Map<string, DeletionRequest>(), new Map<string, DeletionRequest>()];
     for (let back = 1; back <= Math.min(this.addedCount, RECENT_DELETIONS_MAX); back++) {
       const at = (this.addedCount - back) % RECENT_DELETIONS_MAX;
-      const isOfAllKeys = this.isOfAllKeys[at] === 1;
-      const found = isOfAllKeys ? ofAllKeys : ofKey;
-      if (found.size === FOUND_MAX || (!isOfAllKeys && this.hashes[at] !== hash)) continue;
+      const isForAllKeys = this.isForAllKeys[at] === 1;
+      const found = isForAllKeys ? ofAllKeys : ofKey;
+      if (found.size === FOUND_MAX || (!isForAllKeys && this.hashes[at] !== hash)) continue;
       const request = this.requestAt(at, nowMs);
       const sender = `${request.user} ${request.address} ${request.command}`;
       if (!found.has(sender)) found.set(sender, request);
@@ -71,7 +71,7 @@ export class RecentDeletions {
       protocol: this.protocols[at] as string,
       command: this.commands[at] as string,
       ageMs: Math.round(nowMs - (this.timesMs[at] as number)),
-      isOfAllKeys: this.isOfAllKeys[at] === 1,
+      isForAllKeys: this.isForAllKeys[at] === 1,
     };
   }
 }

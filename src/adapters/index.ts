@@ -62,7 +62,7 @@ export { authorizationOf } from './grpc/channels.js';
 export { createLoggedAuditFiles, createMemoryStorage } from './disk/memory-storage.js';
 export { SupervisorChannel, type ProcessOrder } from './supervisor/channel.js';
 export { ForkedProcess, listenShared, Supervisor } from './supervisor/supervisor.js';
-export { generateMachineId, ProcessFolders } from './supervisor/process-folders.js';
+export { generateMachineId, ProcessDirectories } from './supervisor/process-directories.js';
 export { createOtlpExporter } from './telemetry/otlp-exporter.js';
 export { createTracer } from './telemetry/tracer.js';
 export { withFreePorts } from './tcp/free-ports.js';

@@ -63,7 +63,7 @@ const LOCAL_ENDPOINTS = ['127.0.0.1:7600', '127.0.0.1:7601', '127.0.0.1:7602'];
  * The endpoints to use if the user specifies none: the local cluster running in this directory, or the default ports.
  */
 export async function defaultEndpoints(): Promise<readonly string[]> {
-  const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-folder.js');
+  const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-directory.js');
   const running = await runningEndpoints(DEV_DATA);
   return running.length > 0 ? running : LOCAL_ENDPOINTS;
 }

@@ -28,7 +28,7 @@ export type ValueForm = 'string' | 'json' | 'bytes' | 'raw';
 
 export interface CodedValue extends Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'> {
   /** The payload reads back correctly without an envelope. */
-  readonly mayBeBare?: boolean;
+  readonly mayOmitEnvelope?: boolean;
 }
 
 const FORMS = ['string', 'json', 'bytes', 'raw'] as const;
@@ -93,9 +93,9 @@ export function encodeByType(formats: ValueFormats, value: unknown): CodedValue 
 }
 
 export function encodeEntry(entry: StoredEntry & CodedValue): Uint8Array {
-  const { kind, isCompressed, staleMs, tags, payload, mayBeBare = false } = entry;
+  const { kind, isCompressed, staleMs, tags, payload, mayOmitEnvelope = false } = entry;
   const needsFields = kind !== EntryKind.value || isCompressed || staleMs > 0 || tags.length > 0;
-  return mayBeBare && !needsFields && !hasEnvelope(payload) ? payload : encodeEnvelope(entry);
+  return mayOmitEnvelope && !needsFields && !hasEnvelope(payload) ? payload : encodeEnvelope(entry);
 }
 
 /** Decodes bytes that have no envelope. The result shares no memory with them. Throws WRONG_TYPE. */
@@ -131,6 +131,6 @@ function isBareString(text: string): boolean {
   return parseStoredNumber(text) === undefined && !LONE_SURROGATE.test(text);
 }
 
-function coded(codec: string, payload: Uint8Array, mayBeBare: boolean): CodedValue {
-  return { codec, isCompressed: false, payload, mayBeBare };
+function coded(codec: string, payload: Uint8Array, mayOmitEnvelope: boolean): CodedValue {
+  return { codec, isCompressed: false, payload, mayOmitEnvelope };
 }

@@ -4,7 +4,13 @@
  * and keeps no state.
  */
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
-import { encodeBeginPlan, encodePrefer, isPlanOver, type MetaState, type NewPlan } from '../meta/index.js';
+import {
+  encodeBeginPlan,
+  encodePrefer,
+  isPlanFinished,
+  type MetaState,
+  type NewPlan,
+} from '../meta/index.js';
 import { DeadNodes, flappingNodes, NodeForgetter } from './planning/absent-nodes.js';
 import { neededLeaders, neededPlans, PAUSE_MS_MAX, type PlanningFacts } from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
@@ -46,7 +52,7 @@ export class Coordinator {
     registry: MetricsRegistry,
   ) {
     const plans = (): MetaState['plans'] =>
-      this.ports.state()?.plans.filter((plan) => !isPlanOver(plan)) ?? [];
+      this.ports.state()?.plans.filter((plan) => !isPlanFinished(plan)) ?? [];
     this.metrics = createMigrationMetrics(
       registry,
       plans,
@@ -135,7 +141,7 @@ export class Coordinator {
 
   private sweep(state: MetaState, nowMs: MonoMs): void {
     const facts = this.planningFactsAt(nowMs);
-    const open = state.plans.filter((plan) => !isPlanOver(plan)).length;
+    const open = state.plans.filter((plan) => !isPlanFinished(plan)).length;
     const seen = [
       state.mapVersion,
       open,

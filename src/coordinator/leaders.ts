@@ -23,7 +23,7 @@ const GROUPS_PER_POLL = 64;
 const TRANSFERS_PER_POLL = 8;
 
 export interface LeaderBalanceDeps {
-  readonly host: Pick<Host, 'nodeId' | 'all' | 'isShortOfDisk' | 'leaderTransfers'>;
+  readonly host: Pick<Host, 'nodeId' | 'all' | 'isLowOnDisk' | 'leaderTransfers'>;
   /** The replica that placement prefers as a group's leader, or 0 if there is none. */
   readonly preferredLeader: (group: GroupId) => ReplicaId;
   /** How long one transfer may pause writes. */
@@ -82,11 +82,11 @@ export class LeaderBalance {
       return;
     }
     const { host, pauseMsMax, onPause } = this.deps;
-    const leadsNothing = host.isShortOfDisk || isDraining;
+    const leadsNothing = host.isLowOnDisk || isDraining;
     if (nowMs - sinceMs <= (leadsNothing ? SHORT_TENURE_MS : TENURE_MS)) return;
     const isOneOfSeveral = replica.raft.quiesced || isDraining;
     const mustWait = isOneOfSeveral ? this.transfersLeft === 0 : nowMs - this.lastTransferMs <= PAUSE_MS;
-    if (mustWait && !host.isShortOfDisk) return;
+    if (mustWait && !host.isLowOnDisk) return;
     const request = this.requestFor(replica, isDraining);
     if (request === null || host.leaderTransfers.begin(replica, request) === 0) return;
     if (isOneOfSeveral) this.transfersLeft--;
@@ -101,7 +101,7 @@ export class LeaderBalance {
   private requestFor({ id, group }: Replica, isDraining: boolean): LeaderTransferRequest | null {
     const preferred = this.deps.preferredLeader(group);
     const constraints = { lag: 'close', mustKeep: true } as const;
-    if (this.deps.host.isShortOfDisk) return { reason: 'disk_full', preferred, ...constraints };
+    if (this.deps.host.isLowOnDisk) return { reason: 'disk_full', preferred, ...constraints };
     if (isDraining) return { reason: 'drain', preferred, ...constraints };
     if (preferred === 0 || preferred === id) return null;
     return { reason: 'balance', to: preferred, upForMs: UP_FOR_MS, ...constraints };

@@ -57,7 +57,7 @@ export interface CoordinatorPorts {
   ): void;
   isAlive(node: NodeId): boolean;
   /** Whether `witness` reports that it can reach the node. */
-  hears(witness: NodeId, node: NodeId): boolean;
+  canReach(witness: NodeId, node: NodeId): boolean;
   /** The node that leads the group, or 0 if it is unknown. */
   leaderOf(group: GroupId): NodeId;
   /**

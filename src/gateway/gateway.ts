@@ -441,18 +441,18 @@ export class Gateway implements CommandGateway, CommandSink {
     if (row < 0) return;
     const handle = table.handleOf(row);
     // A read that follows its own connection's writes always goes through the log, so that it sees them.
-    const mayBeHere = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
+    const mayReadLocally = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
     if (view !== null) {
       const { heldFrom } = sink.unanswered;
       table.setRouting(row, view, slot);
       // A follower or stale read needs no route tag, so it doesn't wait for the leader to report one. It is held only
       // if its connection's earlier commands are being rerouted.
-      const mayPass = mayBeHere && (allowsAnyStaleness || heldFrom === NEVER);
+      const mayPass = mayReadLocally && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
         return this.rerouter.hold(row, bytes, start, end);
     }
-    if (mayBeHere && router.readHere(handle, bytes, start, end, flags)) return;
-    if (view === null || mayBeHere) return router.submit(handle, bytes, start, end, flags);
+    if (mayReadLocally && router.readHere(handle, bytes, start, end, flags)) return;
+    if (view === null || mayReadLocally) return router.submit(handle, bytes, start, end, flags);
     // The router copies the bytes, so the route tag can be written temporarily into the caller's buffer.
     putRouteTag(bytes, start, view.tag);
     router.submit(handle, bytes, start, end, flags);

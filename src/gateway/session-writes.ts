@@ -175,7 +175,7 @@ export class SessionWrites {
   onLost(row: number, suggested: NodeId = 0): boolean {
     const { table, spans, router, isStopped, now } = this.deps;
     if (table.sessionOf(row) === null || isStopped()) return false;
-    if (now() >= table.deadlineOf(row) && !this.outlastDeadline(row)) return false;
+    if (now() >= table.deadlineOf(row) && !this.extendDeadline(row)) return false;
     if (!table.has(row, Mark.inDoubt)) this.deps.repeated.inc();
     table.mark(row, Mark.inDoubt);
     // A late response to that attempt must not be mistaken for a response to the next one.
@@ -192,7 +192,7 @@ export class SessionWrites {
    * lookup won't be retried.
    */
   onResolveRefused(row: number): boolean {
-    return this.outlastDeadline(row) && this.onLost(row);
+    return this.extendDeadline(row) && this.onLost(row);
   }
 
   /** The write's deadline has passed. Returns false if the write should fail. */
@@ -200,7 +200,7 @@ export class SessionWrites {
     const { table } = this.deps;
     if (table.sessionOf(row) === null) return false;
     const isLost = table.has(row, Mark.late) && table.stateOf(row) === PendingState.sent;
-    return this.outlastDeadline(row) && (!isLost || this.onLost(row));
+    return this.extendDeadline(row) && (!isLost || this.onLost(row));
   }
 
   /** The write's caller is gone. Returns false if the write should be dropped. */
@@ -217,7 +217,7 @@ export class SessionWrites {
    * Keeps looking up the outcome of a pop, or of a write with `AWAITS_OUTCOME`, past its deadline. A pop's caller gets
    * OUTCOME_UNKNOWN, and the elements will be put back. Returns false for all other writes.
    */
-  private outlastDeadline(row: number): boolean {
+  private extendDeadline(row: number): boolean {
     const { table, answers, router, abandoned, now } = this.deps;
     if (!table.has(row, Mark.pop | Mark.awaitsOutcome)) return false;
     table.setDeadline(row, now() + LATE_ATTEMPT_MS);

@@ -136,15 +136,15 @@ export class ClockOffsets {
   /** Returns how far each counted clock is ahead of this node's clock. The first element, 0, is for this node. */
   private offsets(ownWallMs: WallMs, monoMs: MonoMs): number[] {
     const all = [0];
-    const heardSinceJump = [0];
+    const offsetsSinceJump = [0];
     for (const peer of this.peers.values()) {
       if (isSilent(peer, monoMs)) continue;
       const offsetMs = this.offsetOf(peer, ownWallMs, monoMs);
       all.push(offsetMs);
-      if (peer.heardAtMs > this.jumpedAtMs) heardSinceJump.push(offsetMs);
+      if (peer.heardAtMs > this.jumpedAtMs) offsetsSinceJump.push(offsetMs);
     }
-    const agree = heardSinceJump.every((offsetMs) => Math.abs(offsetMs) <= CLOCK_OFFSET_MAX_MS);
-    return agree && heardSinceJump.length > 1 ? heardSinceJump : all;
+    const agree = offsetsSinceJump.every((offsetMs) => Math.abs(offsetMs) <= CLOCK_OFFSET_MAX_MS);
+    return agree && offsetsSinceJump.length > 1 ? offsetsSinceJump : all;
   }
 }
 
@@ -165,7 +165,7 @@ function medianOf(all: number[]): number | null {
   return Math.min(Math.max(0, low), high);
 }
 
-export const PATIENCE_MS = 2000;
+export const WRONG_CLOCK_GRACE_MS = 2000;
 const STEP_EVALUATED_AFTER_MS = 1000;
 /**
  * How many base election timeouts a node with a wrong clock waits before campaigning. Other nodes campaign within two
@@ -186,13 +186,13 @@ export interface ClockWatchDeps {
  * than `CLOCK_OFFSET_MAX_MS`. Clock steps (jumps) are detected by comparing the wall clock with the monotonic clock.
  *
  *   wrong                     other nodes campaign first, and this node rejects leadership transfers
- *   wrong for `PATIENCE_MS`   this node transfers leadership to nodes whose clocks are correct
+ *   wrong for `WRONG_CLOCK_GRACE_MS`   this node transfers leadership to nodes whose clocks are correct
  *   a step                    is logged and counted, along with its effect on the shards that this node leads
  *
  * A wrong clock must never leave a group without a leader, even if all of the group's live replicas have wrong clocks.
  * A node with a wrong clock therefore still campaigns if no other node has done so for a while.
  *
- * The delay of `PATIENCE_MS` is needed because peers' clocks are read from frames, and a frame that was delayed in a
+ * The delay of `WRONG_CLOCK_GRACE_MS` is needed because peers' clocks are read from frames, and a frame that was delayed in a
  * queue looks like a slow clock. A step is evaluated after one second, when new frames have shown whether the peers'
  * clocks stepped too.
  */
@@ -230,7 +230,7 @@ export class ClockWatch {
       return;
     }
     this.wrongSinceMs ??= monoMs;
-    if (this.mustNotLead || monoMs - this.wrongSinceMs < PATIENCE_MS) return;
+    if (this.mustNotLead || monoMs - this.wrongSinceMs < WRONG_CLOCK_GRACE_MS) return;
     this.mustNotLead = true;
     const aheadMs = Math.round(-(offsets.medianMs(wallMs, monoMs) ?? 0));
     this.deps.logger.error(

@@ -268,7 +268,7 @@ export class Host implements ReplicaHost {
     const nowMs = this.clock.monoMs();
     this.clockOffsets.note(from, header.wallMs, nowMs);
     if (this.quiescence.liveness.noteFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
-    this.diskStatus.note(from, header.isShortOfDisk);
+    this.diskStatus.note(from, header.isLowOnDisk);
     if (header.mapVersion > this.options.mapVersion()) this.options.onMapVersion(from, header.mapVersion);
   }
 
@@ -313,7 +313,7 @@ export class Host implements ReplicaHost {
   /**
    * Whether this node is rejecting client writes for lack of disk space, or recently was (docs/internals/spec.md, S6).
    */
-  get isShortOfDisk(): boolean {
+  get isLowOnDisk(): boolean {
     return this.diskStatus.isShort();
   }
 
@@ -321,7 +321,7 @@ export class Host implements ReplicaHost {
   private get refusalToLead(): string | null {
     if (this.diskStall.isStalled) return 'disk_stalled'; // it couldn't even persist its own vote
     if (this.clockWatch.isWrong) return 'clock_skew';
-    return this.isShortOfDisk ? 'disk_low' : null; // it would reject all writes
+    return this.isLowOnDisk ? 'disk_low' : null; // it would reject all writes
   }
 
   /**
@@ -462,7 +462,7 @@ export class Host implements ReplicaHost {
       wallMs: this.clock.wallMs() - (this.clock.skippedMs ?? 0),
       mapVersion: this.options.mapVersion(),
       endings: this.quiescence.endedLeaderships.forHeader(this.clock.monoMs()),
-      isShortOfDisk: this.isShortOfDisk,
+      isLowOnDisk: this.isLowOnDisk,
     };
   }
 }

@@ -100,7 +100,7 @@ export class KeySampler {
   /** The uses of each slot since the last `takeSlotUses`. */
   private slotUses = new Map<Slot, number>();
   /** Created when the first tracked key gets an expiry or is evicted, to save memory. */
-  private fates: KeyFates | null = null;
+  private causes: MissCauses | null = null;
   /** One in `oneIn` accesses is sampled. The next sample is taken when `countdown` reaches 0. */
   private oneIn = 1;
   private countdown = 1;
@@ -132,7 +132,7 @@ export class KeySampler {
   /** Discards the miss and eviction statistics, which are stale once limits or rules have changed. */
   restartPrefixes(): void {
     this.prefixes.clear();
-    this.fates = null;
+    this.causes = null;
   }
 
   clear(): void {
@@ -194,17 +194,17 @@ export class KeySampler {
     if (kind === EventKind.evicted) {
       const weight = this.followedMask + 1;
       const bytes = weight * chargeOfItem(item);
-      (this.fates ??= new KeyFates()).onEvicted(hash, bytes);
+      (this.causes ??= new MissCauses()).onEvicted(hash, bytes);
       if (!isCounted) return;
       const counts = this.prefixes.of(item.keyBytes.subarray(item.keyStart, item.keyEnd));
       counts.evictedKeys += weight;
       counts.evictedBytes += bytes;
-    } else if (kind === EventKind.deleted || expiryMs === 0) this.fates?.forget(hash);
-    else (this.fates ??= new KeyFates()).onExpiring(hash, expiryMs, expiryMs - nowMs);
+    } else if (kind === EventKind.deleted || expiryMs === 0) this.causes?.forget(hash);
+    else (this.causes ??= new MissCauses()).onExpiring(hash, expiryMs, expiryMs - nowMs);
   }
 
   private explain(lookup: KeyLookup): void {
-    const cause = this.fates?.explainMiss(lookup.state.lookupHash, lookup.nowMs) ?? null;
+    const cause = this.causes?.explainMiss(lookup.state.lookupHash, lookup.nowMs) ?? null;
     if (cause === null) return;
     const weight = this.followedMask + 1;
     const counts = this.prefixes.of(keyOf(lookup));
@@ -231,7 +231,7 @@ export class KeySampler {
     const wanted = Math.max(FOLLOWED_ONE_IN_MIN, 2 ** Math.ceil(Math.log2(items / FOLLOWED_KEYS)));
     if (wanted <= oneIn && wanted > oneIn / 4) return;
     this.followedMask = wanted - 1;
-    this.fates = null;
+    this.causes = null;
   }
 }
 
@@ -485,13 +485,13 @@ function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCo
 
 const SLOTS = 16_384;
 /**
- * The ghost list (see `KeyFates`) groups evictions into blocks of this many keys, and stores only a byte total per
+ * The ghost list (see `MissCauses`) groups evictions into blocks of this many keys, and stores only a byte total per
  * block.
  */
 const BLOCK_KEYS = 32;
 const BLOCKS = 512;
 
-const Fate = { unknown: 0, expires: 1, evicted: 2 } as const;
+const Cause = { unknown: 0, expires: 1, evicted: 2 } as const;
 
 export type MissCause =
   | { readonly kind: 'expired'; readonly ttlMs: number; readonly lateMs: number }
@@ -505,9 +505,9 @@ export type MissCause =
  * total size of the keys that were evicted after it and haven't been written since. With that much more memory, the key
  * would still be cached.
  */
-class KeyFates {
+class MissCauses {
   private readonly hashes = new Uint32Array(SLOTS);
-  private readonly fates = new Uint8Array(SLOTS);
+  private readonly causes = new Uint8Array(SLOTS);
   /** The expiry time, or the number of the block in which the key was evicted. */
   private readonly moments = new Float64Array(SLOTS);
   /** The key's TTL in milliseconds, or its bytes if it was evicted. */
@@ -518,13 +518,13 @@ class KeyFates {
 
   /** The key was written with an expiry. */
   onExpiring(hash: number, expiryMs: number, ttlMs: number): void {
-    this.put(hash, Fate.expires, expiryMs, ttlMs);
+    this.put(hash, Cause.expires, expiryMs, ttlMs);
   }
 
   onEvicted(hash: number, bytes: number): void {
     const block = Math.floor(this.evictions / BLOCK_KEYS);
     if (this.evictions++ % BLOCK_KEYS === 0) this.blockBytes[block % BLOCKS] = 0;
-    this.put(hash, Fate.evicted, block, bytes);
+    this.put(hash, Cause.evicted, block, bytes);
     this.addToBlock(block, bytes);
   }
 
@@ -532,9 +532,9 @@ class KeyFates {
   forget(hash: number): void {
     const slot = slotOf(hash);
     if (this.hashes[slot] !== hash) return;
-    if (this.fates[slot] === Fate.evicted)
+    if (this.causes[slot] === Cause.evicted)
       this.addToBlock(this.moments[slot] as number, -(this.amounts[slot] as number));
-    this.fates[slot] = Fate.unknown;
+    this.causes[slot] = Cause.unknown;
   }
 
   /**
@@ -543,19 +543,19 @@ class KeyFates {
    */
   explainMiss(hash: number, nowMs: number): MissCause | null {
     const slot = slotOf(hash);
-    const fate = this.hashes[slot] === hash ? this.fates[slot] : Fate.unknown;
+    const stored = this.hashes[slot] === hash ? this.causes[slot] : Cause.unknown;
     const moment = this.moments[slot] as number;
-    if (fate === Fate.evicted) return { kind: 'evicted', bytesInFront: this.bytesSince(moment) };
-    if (fate !== Fate.expires || moment > nowMs) return null;
-    this.fates[slot] = Fate.unknown;
+    if (stored === Cause.evicted) return { kind: 'evicted', bytesInFront: this.bytesSince(moment) };
+    if (stored !== Cause.expires || moment > nowMs) return null;
+    this.causes[slot] = Cause.unknown;
     return { kind: 'expired', ttlMs: this.amounts[slot] as number, lateMs: nowMs - moment };
   }
 
-  private put(hash: number, fate: number, moment: number, amount: number): void {
+  private put(hash: number, stored: number, moment: number, amount: number): void {
     this.forget(hash);
     const slot = slotOf(hash);
     this.hashes[slot] = hash;
-    this.fates[slot] = fate;
+    this.causes[slot] = stored;
     this.moments[slot] = moment;
     this.amounts[slot] = amount;
   }

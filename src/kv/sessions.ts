@@ -83,7 +83,7 @@ export class Sessions {
   private readonly fields = new SessionFieldsSlot();
   /** The current command's session. */
   private current: Session | null = null;
-  private isOfNode = false;
+  private isNodeSession = false;
   private timestampMs = 0;
   /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
@@ -114,18 +114,18 @@ export class Sessions {
    * the caller passes its reply to `keep`. Returns false if the reply has already been written to `out` and the write
    * must not run. Throws `ShortBytesError`.
    *
-   * @param isOfNode See `HeaderFlag.nodeSession`.
+   * @param isNodeSession See `HeaderFlag.nodeSession`.
    * @param isTaking The write may run only if its whole reply can be kept.
    */
   admit(
     reader: ByteReader,
     timestampMs: number,
     out: ByteWriter,
-    isOfNode = false,
+    isNodeSession = false,
     isTaking = false,
   ): boolean {
     const fields = this.fields.read(reader);
-    this.isOfNode = isOfNode;
+    this.isNodeSession = isNodeSession;
     this.timestampMs = timestampMs;
     this.current = null;
     const refusal = this.open(timestampMs);
@@ -133,7 +133,7 @@ export class Sessions {
     if (refusal !== null || session === null) {
       putError(out, refusal ?? KvError.malformed);
       // Append a timestamp for the node to use for its next session, since the node's clock may be far from log time.
-      if (isOfNode && refusal === KvError.sessionExpired)
+      if (isNodeSession && refusal === KvError.sessionExpired)
         out.u64(Math.max(timestampMs, this.refusedUpToMs + 1));
       return false;
     }
@@ -150,7 +150,7 @@ export class Sessions {
       out.bytes(session.bytesOf(place), session.replyStart(place), session.replyEnd(place));
       return false;
     }
-    const window = isOfNode ? NODE_SESSION_WINDOW : SESSION_WINDOW;
+    const window = isNodeSession ? NODE_SESSION_WINDOW : SESSION_WINDOW;
     if (session.count >= window || this.kept >= this.limitOf(KEPT_REPLIES_MAX)) {
       putError(out, KvError.sessionsFull);
       return false;
@@ -235,7 +235,7 @@ export class Sessions {
   }
 
   private limitOf(limitForClients: number): number {
-    return this.isOfNode ? NODES_FACTOR * limitForClients : limitForClients;
+    return this.isNodeSession ? NODES_FACTOR * limitForClients : limitForClients;
   }
 
   private hasRoomFor(session: Session): boolean {

@@ -28,7 +28,7 @@ export const BYTES_PER_STEP = 32;
 export type Pausable<T> = Generator<undefined, T, unknown>;
 
 /** What a command returns: nothing when it is complete, or else the rest of its work. */
-export type RestOfWork = Pausable<void> | void;
+export type RemainingWork = Pausable<void> | void;
 
 /** The request has used up its budget. Scripts cannot catch this. */
 export class BudgetExceededError extends Error {

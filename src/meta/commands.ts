@@ -26,7 +26,7 @@ import {
   type WallMs,
 } from '../base/index.js';
 import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
-import { raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
+import { raiseRefusal, readRaise, replicasRefusal } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { applyBeginHandOver, applyHandOverStep, applyPlace, applyRetire } from './hand-overs.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
@@ -146,7 +146,7 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
     case CommandKind.set: {
       const settings = withSetting(state.settings, r);
       if (settings === state.settings) return { state, nodeId: 0 };
-      const refusal = refusalOfReplicas(state, settings);
+      const refusal = replicasRefusal(state, settings);
       if (refusal !== null) return refused(state, 'REFUSED', refusal);
       return { state: { ...state, settings, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
     }

@@ -23,7 +23,7 @@ import { HOLD_PREFIX } from './holds.js';
 import { CommandKind } from './outcome.js';
 import { describeSlots } from './hand-overs.js';
 import { isRetired, placementsOf } from './ownership.js';
-import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
+import { isMoveFinished, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
 import { REPLACED_NODES_ENTRY } from './replaced-nodes.js';
@@ -336,7 +336,7 @@ function addMoveEvents(former: Plan, plan: Plan, add: AddEvent): void {
     const formerMove = former.moves[at];
     // A move that never started changed nothing.
     if (formerMove === undefined || formerMove.phase === 'planned') continue;
-    if (isMoveOver(formerMove) || !isMoveOver(move)) continue;
+    if (isMoveFinished(formerMove) || !isMoveFinished(move)) continue;
     add('move', `${describeMove(move)} (plan ${plan.id})`, move.add[0]?.node ?? 0, move.group);
   }
 }

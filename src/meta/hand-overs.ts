@@ -43,7 +43,7 @@ import {
 import {
   decodeWantedHandOver,
   encodeWantedHandOver,
-  isMoveOver,
+  isMoveFinished,
   nameOf,
   NOTE_MAX,
   type HandOver,
@@ -413,10 +413,10 @@ export function applyRetire(state: MetaState, r: ByteReader, nowMs: WallMs): Met
 /** Removes a shard from the state. Its unfinished moves are aborted, because all of its replicas will be deleted. */
 export function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
   const withoutMoves = (plan: Plan): Plan => {
-    if (plan.moves.every((move) => move.group !== id || isMoveOver(move))) return plan;
+    if (plan.moves.every((move) => move.group !== id || isMoveFinished(move))) return plan;
     const ended = { phase: 'aborted', sinceMs: nowMs, note: 'the shard was retired' } as const;
     const moves = plan.moves.map((move) =>
-      move.group !== id || isMoveOver(move) ? move : { ...move, ...ended },
+      move.group !== id || isMoveFinished(move) ? move : { ...move, ...ended },
     );
     return { ...plan, moves };
   };

@@ -52,8 +52,8 @@ export {
 } from './plan-commands.js';
 export {
   isAbortable,
-  isMoveOver,
-  isPlanOver,
+  isMoveFinished,
+  isPlanFinished,
   type HandOver,
   type HandOverPhase,
   type Move,

@@ -32,7 +32,7 @@ import {
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { isAsReported, joinRefusal, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
 import { abort, groupOn } from './plan-commands.js';
-import { isMoveOver, isPlanOver } from './plans.js';
+import { isMoveFinished, isPlanFinished } from './plans.js';
 import { withReplacements } from './replaced-nodes.js';
 
 /**
@@ -139,7 +139,7 @@ export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): Meta
   let after = state;
   for (const plan of state.plans) {
     const isLeaving = plan.kind === 'drain' || plan.kind === 'remove';
-    if (isLeaving && plan.node === id && !isPlanOver(plan)) after = abort(after, plan, nowMs);
+    if (isLeaving && plan.node === id && !isPlanFinished(plan)) after = abort(after, plan, nowMs);
   }
   return { state: withNodeState(after, id, 'up'), nodeId: id };
 }
@@ -165,11 +165,11 @@ export function refusalToForget(state: MetaState, id: NodeId): string | null {
   if (group !== null) return `node ${id} has a replica of group ${group}`;
   const isNamed = state.plans.some(
     (plan) =>
-      !isPlanOver(plan) &&
+      !isPlanFinished(plan) &&
       (plan.node === id ||
         plan.moves.some(
           (move) =>
-            !isMoveOver(move) && [...move.add, ...move.drop].some((placement) => placement.node === id),
+            !isMoveFinished(move) && [...move.add, ...move.drop].some((placement) => placement.node === id),
         )),
   );
   return isNamed ? `an unfinished plan involves node ${id}` : null;

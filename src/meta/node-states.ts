@@ -76,7 +76,7 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
 }
 
 /** Why the number of replicas can't change to the value in these settings, or null if it can. */
-export function refusalOfReplicas(state: MetaState, settings: MetaState['settings']): string | null {
+export function replicasRefusal(state: MetaState, settings: MetaState['settings']): string | null {
   if (replicasIn(settings) === replicasIn(state.settings)) return null;
   const wanted = wantedReplicas({ ...state, settings });
   const nodes = machinesOf(state, (node) => node.state === 'up').size;

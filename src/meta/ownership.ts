@@ -10,14 +10,14 @@ import {
   type Ownership,
   type SlotRange,
 } from '../base/index.js';
-import { isPlanOver, type HandOver, type Plan } from './plans.js';
+import { isPlanFinished, type HandOver, type Plan } from './plans.js';
 import type { MetaShard, MetaState } from './state.js';
 
 export type HandOverPlan = Plan & { readonly handOver: HandOver };
 
 /** The unfinished hand-over, if any. There is at most one. */
 export function openHandOver({ plans }: Pick<MetaState, 'plans'>): HandOverPlan | undefined {
-  return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanOver(plan));
+  return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanFinished(plan));
 }
 
 export function placementsOf({ placements = NO_PLACEMENTS }: Pick<MetaState, 'placements'>): KeyPlacements {

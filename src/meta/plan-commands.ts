@@ -22,8 +22,8 @@ import {
   decodeNewMoves,
   encodeNewMoves,
   isAbortable,
-  isMoveOver,
-  isPlanOver,
+  isMoveFinished,
+  isPlanFinished,
   listOf,
   mayFollow,
   MOVE_PHASES,
@@ -144,7 +144,9 @@ export function applyBeginPlan(state: MetaState, r: ByteReader, nowMs: WallMs): 
   const begun = moves.map((move): Move => ({ ...move, phase: 'planned', sinceMs: nowMs, note: '' }));
   if (id !== 0) return extend(state, id, begun);
   if (kind !== 'drain' && kind !== 'remove') return begin(state, { kind, node, note, moves: begun }, nowMs);
-  const running = state.plans.find((plan) => plan.kind === kind && plan.node === node && !isPlanOver(plan));
+  const running = state.plans.find(
+    (plan) => plan.kind === kind && plan.node === node && !isPlanFinished(plan),
+  );
   if (running !== undefined) return { state, nodeId: 0, planId: running.id };
   const problem = refusalToLeave(state, node);
   if (problem !== null) return refused(state, 'REFUSED', problem);
@@ -177,7 +179,7 @@ function problemOf(state: MetaState, { group, add, drop }: NewMove): string | nu
   const name = group === META_GROUP ? 'the meta group' : `shard ${group}`;
   if (add.length + drop.length === 0) return `${name}: nothing to change`;
   const busy = state.plans.find((plan) =>
-    plan.moves.some((move) => move.group === group && !isMoveOver(move)),
+    plan.moves.some((move) => move.group === group && !isMoveFinished(move)),
   );
   if (busy !== undefined) return `${name} is already being changed by plan ${busy.id}`;
   for (const { node } of add) {
@@ -240,7 +242,7 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
   const steer = nameOf(PLAN_ACTIONS, r.u8());
   const plan = state.plans.find((known) => known.id === id);
   if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
-  if (isPlanOver(plan)) {
+  if (isPlanFinished(plan)) {
     if (steer === 'end') return { state, nodeId: 0, planId: id };
     return refused(state, 'REFUSED', `plan ${id} is already ${plan.state}`);
   }
@@ -286,7 +288,7 @@ export function abort(state: MetaState, plan: Plan, nowMs: WallMs): MetaState {
 }
 
 function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
-  const open = plan.moves.find((move) => !isMoveOver(move));
+  const open = plan.moves.find((move) => !isMoveFinished(move));
   if (open !== undefined)
     return refused(
       state,
@@ -319,7 +321,7 @@ export function groupOn(state: MetaState, node: NodeId): GroupId | null {
 }
 
 function forgetOldest(state: MetaState): MetaState {
-  const over = state.plans.filter(isPlanOver);
+  const over = state.plans.filter(isPlanFinished);
   if (over.length <= ENDED_PLANS_MAX) return state;
   const oldest = over.reduce((a, b) => (b.endedMs < a.endedMs ? b : a));
   return { ...state, plans: state.plans.filter((plan) => plan !== oldest) };

@@ -150,11 +150,11 @@ export const NOTE_MAX = 256;
 export const MOVES_MAX = 65_536;
 const PLACEMENTS_MAX = 16;
 
-export function isPlanOver({ state }: Plan): boolean {
+export function isPlanFinished({ state }: Plan): boolean {
   return state === 'done' || state === 'aborted';
 }
 
-export function isMoveOver({ phase }: Move): boolean {
+export function isMoveFinished({ phase }: Move): boolean {
   return phase === 'done' || phase === 'aborted';
 }
 

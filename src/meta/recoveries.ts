@@ -28,7 +28,7 @@ import { withNextEpoch, withoutShard } from './hand-overs.js';
 import { HOLD_PREFIX, isOwnershipUnconfirmed, RECOVERY_HOLD } from './holds.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { nextShardIdOf, placementsOf, shardWithId } from './ownership.js';
-import { isMoveOver, isPlanOver, type Move, type NewMove, type Plan } from './plans.js';
+import { isMoveFinished, isPlanFinished, type Move, type NewMove, type Plan } from './plans.js';
 import {
   decodeMembers,
   decodeMetaState,
@@ -184,9 +184,9 @@ export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutc
 
 /** This shard's running recovery, or null. */
 export function openRecovery(state: MetaState, group: GroupId): Plan | null {
-  const isOfGroup = (plan: Plan): boolean =>
-    plan.kind === 'recover' && !isPlanOver(plan) && plan.moves.some((move) => move.group === group);
-  return state.plans.find(isOfGroup) ?? null;
+  const affectsGroup = (plan: Plan): boolean =>
+    plan.kind === 'recover' && !isPlanFinished(plan) && plan.moves.some((move) => move.group === group);
+  return state.plans.find(affectsGroup) ?? null;
 }
 
 /**
@@ -230,7 +230,7 @@ export function prepareRecovery(
   const plans = state.plans.map((plan) => ({
     ...plan,
     moves: plan.moves.map((other): Move => {
-      if (other.group !== move.group || isMoveOver(other)) return other;
+      if (other.group !== move.group || isMoveFinished(other)) return other;
       return { ...other, phase: 'aborted', sinceMs: nowMs, note: 'the shard lost its majority' };
     }),
   }));

@@ -208,7 +208,7 @@ export class ClusterNode {
 
     // ---- what this node knows about other nodes
     const liveness = new MemberLiveness({ nodeId, host, view, clock });
-    const unheard = (): NodeId[] => liveness.unheard();
+    const silentNodes = (): NodeId[] => liveness.silentNodes();
     const book = (this.book = new PeerRegistry(
       { node: nodeId, bootNumber, addresses: self.addresses },
       peers,
@@ -219,7 +219,7 @@ export class ClusterNode {
       host,
       view,
       book,
-      unheard,
+      silentNodes,
       peers,
       timers,
       entropy,
@@ -243,7 +243,7 @@ export class ClusterNode {
       settings,
       view,
       book,
-      unheard,
+      silentNodes,
       controlClient,
       clock,
       fatal: ports.fatal,
@@ -359,7 +359,7 @@ export class ClusterNode {
       nodeId,
       peers,
       now: () => clock.monoMs(),
-      canReach: (witness, node) => view.reachability.hears(witness, node),
+      canReach: (witness, node) => view.reachability.canReach(witness, node),
       metrics: gatewayMetrics,
       logger: ports.logger,
     });
@@ -483,7 +483,7 @@ export class ClusterNode {
       timers,
       peers,
       controlClient,
-      unheard,
+      silentNodes,
       logger: ports.logger,
       timeoutMs: settings.shutdown.timeoutMs,
       waitForQuorum: settings.shutdown.waitForQuorum,
@@ -607,7 +607,7 @@ export class ClusterNode {
         controlClient,
         logger,
         shutdown,
-        unheard,
+        silentNodes,
         onClusterLost: options.onClusterLost,
       }),
       registration,

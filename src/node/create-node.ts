@@ -49,7 +49,7 @@ import { PortReservation } from './listeners/stream-listeners.js';
 import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
 import { httpPages } from './listeners/http.js';
 import { ClusterNode } from './cluster-node.js';
-import { DataFolder } from './start/data-folder.js';
+import { DataDirectory } from './start/data-directory.js';
 import {
   identityOf,
   refusalToBootstrap,
@@ -85,7 +85,7 @@ class QuorateNode implements Node {
   private store: LogStore | null = null;
   private checkpoints: CheckpointStore | null = null;
   private cold: NodeColdTier | null = null;
-  private readonly folder: DataFolder;
+  private readonly directory: DataDirectory;
   private readonly access: NodeAccess;
   private readonly secret: SecretKeeper;
   private uninitializedNode: UninitializedNode | null = null;
@@ -125,7 +125,7 @@ class QuorateNode implements Node {
     this.nonce = toHex(ports.entropy.bytes(8));
     this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce));
     const onLow = (): void => this.clusterNode?.onDiskLow();
-    this.folder = new DataFolder({
+    this.directory = new DataDirectory({
       ports,
       settings,
       nonce: this.nonce,
@@ -146,7 +146,7 @@ class QuorateNode implements Node {
     this.opening = true;
     openLogStore(
       {
-        folder: settings.data,
+        directory: settings.data,
         openStore: ports.openStore,
         logSizes: ports.logSizes,
         entropy: ports.entropy,
@@ -166,12 +166,12 @@ class QuorateNode implements Node {
           this.stopParts();
           return;
         }
-        if (isDiskFull(error)) return this.folder.giveUpBallast(() => done(error));
+        if (isDiskFull(error)) return this.directory.giveUpBallast(() => done(error));
         if (error !== null || store === null) return done(error ?? new Error('the log store failed to open'));
         if (this.rejoins && storedRefusalOf(store)?.code === 'NODE_REMOVED')
           return this.startOver(store, done);
         this.checkpoints = openCheckpoints({
-          folder: settings.data,
+          directory: settings.data,
           files: ports.files,
           crc32: ports.crc32,
           compressor: ports.compressor,
@@ -180,7 +180,7 @@ class QuorateNode implements Node {
           logger: ports.logger.child({ component: 'storage' }),
           metrics: ports.metrics,
         });
-        this.folder.start();
+        this.directory.start();
         this.loadIdentity(store, done);
       },
     );
@@ -225,7 +225,7 @@ class QuorateNode implements Node {
     this.answerEarlyCalls();
     this.uninitializedNode?.end();
     this.reservation.release();
-    this.folder.stop();
+    this.directory.stop();
     this.secret.stop();
     const { clusterNode } = this;
     const closeNext = (): void => {
@@ -306,7 +306,7 @@ class QuorateNode implements Node {
     const handlers: RpcHandlers = {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
       answerHello: control,
-      lacksLogin: (caller) => logins.lacksLogin(caller),
+      needsLogin: (caller) => logins.needsLogin(caller),
       ready: () => this.isReady(),
       alive: () => (this.clusterNode?.readiness.whyDead() ?? '') === '',
     };
@@ -510,7 +510,7 @@ class QuorateNode implements Node {
     const { clusterVersion } = membership.state;
     if (!knowsVersion(this.versions, clusterVersion))
       return done(new UnknownVersionError(`cluster ${membership.clusterId}`, clusterVersion, this.versions));
-    this.folder.raiseFormat(clusterVersion);
+    this.directory.raiseFormat(clusterVersion);
     assert(store !== null && checkpoints !== null && self !== null, 'the stores are open');
     ports.logger.info('node is a cluster member', {
       clusterId: membership.clusterId,
@@ -536,7 +536,7 @@ class QuorateNode implements Node {
       state: membership.state,
       groups,
       storeState: (state) => {
-        this.folder.raiseFormat(state.clusterVersion);
+        this.directory.raiseFormat(state.clusterVersion);
         store.putNodeValue(VALUE_MEMBER, encodeMembership({ ...membership, state }));
         clusterNode.host.wake();
       },
@@ -545,8 +545,8 @@ class QuorateNode implements Node {
         store.putNodeValue(VALUE_HINTS, bytes);
         clusterNode.host.wake();
       },
-      writeRefusal: this.folder.writeRefusal,
-      hasRoomFor: this.folder.hasRoomFor,
+      writeRefusal: this.directory.writeRefusal,
+      hasRoomFor: this.directory.hasRoomFor,
       addressProblems: this.addressProblems,
       onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
       isLeaving: this.options.isLeaving ?? false,
@@ -591,11 +591,11 @@ class QuorateNode implements Node {
 
   /** If the disk is full, deletes the ballast file first, because the next start needs space to truncate the log. */
   private readonly fatal: Fatal = (reason, message, cause) => {
-    const { folder, ports } = this;
+    const { directory, ports } = this;
     this.clusterNode?.host.halt();
     if (!isDiskFull(cause))
-      folder.explain(cause, (gone) => ports.fatal(reason, gone?.message ?? message, gone ?? cause));
-    else folder.giveUpBallast(() => ports.fatal(reason, message, cause));
+      directory.explain(cause, (gone) => ports.fatal(reason, gone?.message ?? message, gone ?? cause));
+    else directory.giveUpBallast(() => ports.fatal(reason, message, cause));
   };
 
   // ---- control calls -------------------------------------------------------------------------------------------

@@ -58,7 +58,7 @@ export interface GracefulShutdownDeps {
   readonly logger: Logger;
   readonly controlClient: ControlClient;
   /** The members that this node hasn't received anything from recently. */
-  readonly unheard: () => readonly NodeId[];
+  readonly silentNodes: () => readonly NodeId[];
   readonly timeoutMs: number;
   readonly waitForQuorum: boolean;
 }
@@ -209,7 +209,7 @@ export class GracefulShutdown {
    * ever spare one don't count, because waiting wouldn't help them.
    */
   private holdsLastQuorum(nowMs: MonoMs): boolean {
-    const { nodeId, timeoutMs, clock, logger, unheard, view } = this.deps;
+    const { nodeId, timeoutMs, clock, logger, silentNodes, view } = this.deps;
     const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;
     if (!this.waitsForQuorum || leftMs <= 0) return false;
     if (view.state.nodes.every(({ id, state }) => id === nodeId || state === 'removed')) return false;
@@ -224,7 +224,7 @@ export class GracefulShutdown {
     }
     if (nowMs < this.nextCheckMs) return true;
     this.nextCheckMs = Infinity;
-    findStopRisks(this.deps, [nodeId], [nodeId, ...this.stopping, ...unheard()], (risks) => {
+    findStopRisks(this.deps, [nodeId], [nodeId, ...this.stopping, ...silentNodes()], (risks) => {
       this.risks = risks;
       this.nextCheckMs = clock.monoMs() + QUORUM_CHECK_MS;
     });

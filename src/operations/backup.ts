@@ -38,7 +38,7 @@ export async function listBackups(target: Target): Promise<TargetListing> {
   const backups = [
     ...catalog.manifests.map((manifest): BackupListing => {
       const { cuts, problem } = cutsOf(catalog, manifest);
-      const names = catalog.folders.get(manifest.id) ?? [];
+      const names = catalog.directories.get(manifest.id) ?? [];
       return {
         ...summaryOf(manifest),
         bytes: names.reduce((sum, name) => sum + (catalog.sizes.get(name) ?? 0), 0),

@@ -65,7 +65,7 @@ export interface Gone {
   readonly requests: readonly Deletion[] | null;
 }
 
-export interface Deletion extends Omit<DeletionRequest, 'isOfAllKeys'> {
+export interface Deletion extends Omit<DeletionRequest, 'isForAllKeys'> {
   readonly node: NodeId;
 }
 
@@ -207,8 +207,8 @@ class OptionalCalls {
       return { ...gone, cause: 'never_seen', version: null, keptChanges };
     if (!hasSender || answers.length === 0) return { ...gone, keptChanges };
     const requests = answers.flatMap(({ node, deletions }) =>
-      deletions.flatMap(({ isOfAllKeys, ...request }) =>
-        isOfAllKeys === (cause === 'cleared') ? [{ ...request, node }] : [],
+      deletions.flatMap(({ isForAllKeys, ...request }) =>
+        isForAllKeys === (cause === 'cleared') ? [{ ...request, node }] : [],
       ),
     );
     requests.sort((a, b) => a.ageMs - b.ageMs);

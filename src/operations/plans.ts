@@ -29,7 +29,7 @@ export function isOver({ state }: PlanInfo): boolean {
   return state === 'done' || state === 'aborted';
 }
 
-export function isMoveOver(phase: string): boolean {
+export function isMoveFinished(phase: string): boolean {
   return phase === 'done' || phase === 'aborted';
 }
 

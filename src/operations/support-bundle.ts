@@ -34,7 +34,7 @@ export async function collectSupportBundle(
 ): Promise<SupportBundle> {
   const members = await membersFor(admin);
   onProgress({ kind: 'note', text: `collecting from ${count(members.length, 'node')}` });
-  const folder = `quorate-support-${timeStamp()}`;
+  const directory = `quorate-support-${timeStamp()}`;
   const bundle = new Bundle();
   await Promise.all([
     collectOfNodes(admin, members, bundle),
@@ -43,7 +43,7 @@ export async function collectSupportBundle(
   await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
   const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
   return {
-    files: new Map(files.map(([name, text]) => [`${folder}/${name}`, text])),
+    files: new Map(files.map(([name, text]) => [`${directory}/${name}`, text])),
     missing: bundle.missing,
   };
 }
@@ -72,15 +72,15 @@ async function collectOfNodes(admin: AdminClient, members: readonly Member[], bu
   );
   const [reports] = await Promise.all([asked, ...statuses]);
   for (const report of reports) {
-    const folder = `node-${report.node}/`;
+    const directory = `node-${report.node}/`;
     if ('problem' in report) {
-      bundle.missing.push({ name: folder, problem: report.problem });
+      bundle.missing.push({ name: directory, problem: report.problem });
       continue;
     }
     const { facts, metricsPage, logLines } = report.answer;
-    bundle.files.set(`${folder}node.json`, `${facts}\n`);
-    bundle.files.set(`${folder}metrics.txt`, metricsPage);
-    bundle.files.set(`${folder}log.jsonl`, logLines.map((line) => `${line}\n`).join(''));
+    bundle.files.set(`${directory}node.json`, `${facts}\n`);
+    bundle.files.set(`${directory}metrics.txt`, metricsPage);
+    bundle.files.set(`${directory}log.jsonl`, logLines.map((line) => `${line}\n`).join(''));
   }
 }
 

@@ -125,7 +125,7 @@ export interface RpcHandlers {
   /** Handles `hello` without a login, so that nodes that contact each other aren't counted as clients. */
   readonly answerHello?: ControlHandler;
   /** Whether the connection needs to log in and hasn't done so. Such a connection is closed after a timeout. */
-  readonly lacksLogin: (caller: Caller) => boolean;
+  readonly needsLogin: (caller: Caller) => boolean;
   /** The status for the standard health service. Called for every check, and a few times per second for watchers. */
   readonly ready: () => boolean;
   /** The health status for the service name `liveness`. */

@@ -65,7 +65,7 @@ export type OpenOrderedStore = (
 
 /**
  * The file operations needed by the journal, checkpoints and the watermark. Paths are joined with '/'. After `sync`, a
- * file's contents survive a power loss. After `syncFolder`, so do the directory's created, renamed and removed entries.
+ * file's contents survive a power loss. After `syncDirectory`, so do the directory's created, renamed and removed entries.
  */
 export interface OpenFile {
   /**
@@ -102,16 +102,16 @@ export interface Files {
    * Lists the names in a directory, sorted, without system files such as `.DS_Store`. The list is empty if the directory
    * doesn't exist.
    */
-  list(folder: string, done: (error: Error | null, names: string[]) => void): void;
+  list(directory: string, done: (error: Error | null, names: string[]) => void): void;
   /** Creates a directory and its parents, accessible only to this user. An existing directory is left unchanged. */
-  makeFolder(folder: string, done: Done): void;
+  makeDirectory(directory: string, done: Done): void;
   /** Replaces the target atomically. */
   rename(from: string, to: string, done: Done): void;
   /** Succeeds even if the file doesn't exist. */
   remove(path: string, done: Done): void;
   /** Removes a directory recursively, for example a closed store. Succeeds even if the directory doesn't exist. */
-  removeFolder(folder: string, done: Done): void;
-  syncFolder(folder: string, done: Done): void;
+  removeDirectory(directory: string, done: Done): void;
+  syncDirectory(directory: string, done: Done): void;
   /** Reports the free and total bytes of the disk that contains `path`. */
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void;
 }
@@ -184,4 +184,4 @@ export interface ColdDisk {
  * Opens a cold disk in a directory, whose old contents are deleted in the background. Nothing is created there until
  * the first write.
  */
-export type OpenColdDisk = (folder: string) => ColdDisk;
+export type OpenColdDisk = (directory: string) => ColdDisk;

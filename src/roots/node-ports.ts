@@ -184,7 +184,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
         ? createLoggedAuditFiles(logger)
         : createAuditFiles({
             ...settings.audit,
-            folder: settings.audit.directory || `${settings.data}/audit`,
+            directory: settings.audit.directory || `${settings.data}/audit`,
           }),
     readProcess: readProcessStats,
     ...(tracing.endpoint === '' && deps.requestLog === undefined

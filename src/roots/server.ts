@@ -242,17 +242,17 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     isLeaving: supervised?.order.isLeaving ?? false,
   });
   let cancelReport: CancelTimer | undefined;
-  const tell = (channel: SupervisorChannel): void => {
+  const report = (channel: SupervisorChannel): void => {
     const ready = node.status().missing.every((reason) => reason === OTHER_PROCESSES_START);
-    channel.tell(ready ? 'ready' : 'listening');
-    cancelReport = systemTimers.after(ready ? REPORT_READY_MS : REPORT_STARTING_MS, () => tell(channel));
+    channel.report(ready ? 'ready' : 'listening');
+    cancelReport = systemTimers.after(ready ? REPORT_READY_MS : REPORT_STARTING_MS, () => report(channel));
   };
   node.start((error) => {
     if (error) {
       fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);
       return;
     }
-    if (supervised !== null) tell(supervised.channel);
+    if (supervised !== null) report(supervised.channel);
     else if (settings.storage === 'disk') storeSettings(settings.data, loaded.toStore);
     logger.info('listening', {
       grpc: settings.grpc,
@@ -266,7 +266,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     reload: tls.reload,
     stop(done) {
       cancelReport?.();
-      supervised?.channel.tell('listening');
+      supervised?.channel.report('listening');
       const timer = setTimeout(() => done(false), stopMsMaxOf(settings));
       node.stop(() => {
         clearTimeout(timer);
@@ -287,11 +287,11 @@ async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapte
 }
 
 /** Runs `quorate recover-meta` on a stopped node's data directory. */
-export async function recoverMetaIn(folder: string, isDry: boolean): Promise<MetaRecovery> {
+export async function recoverMetaIn(directory: string, isDry: boolean): Promise<MetaRecovery> {
   const logger = createPinoLogger({ level: 'error', fields: { pid: process.pid } });
   // The other nodes are queried with this node's certificate and secret.
   const read = readSettings({
-    flags: new Map([['data', folder]]),
+    flags: new Map([['data', directory]]),
     configPath: null,
     environment: process.env,
   });
@@ -324,11 +324,11 @@ export async function recoverMetaIn(folder: string, isDry: boolean): Promise<Met
     controlClient: createNodeControlClient(authenticator, tls),
   };
   return new Promise((resolve, reject) => {
-    recoverMeta(ports, folder, isDry, (error, recovery) => {
+    recoverMeta(ports, directory, isDry, (error, recovery) => {
       if (recovery !== null && error === null) resolve(recovery);
       else if (QuorateError.is(error)) reject(error);
       else {
-        const message = error === null ? 'no result' : describeStartFailure(error, folder);
+        const message = error === null ? 'no result' : describeStartFailure(error, directory);
         reject(new QuorateError('REFUSED', message, { next: 'if the node is running, stop it first' }));
       }
     });

@@ -13,7 +13,7 @@ import {
   machineMemoryBytes,
   nodeFiles,
   onStopRequest,
-  ProcessFolders,
+  ProcessDirectories,
   storeSettings,
   Supervisor,
   systemClock,
@@ -52,7 +52,7 @@ export interface Processes {
 
 export function processesOf(settings: NodeSettings): Processes {
   const count = processCount(settings, machineCores() / nodesHere(), machineMemoryBytes() / nodesHere());
-  const stored = settings.storage === 'disk' ? new ProcessFolders(settings.data).numbers() : [];
+  const stored = settings.storage === 'disk' ? new ProcessDirectories(settings.data).numbers() : [];
   const wanted = Array.from({ length: count }, (_, i) => i + 1);
   return { count, numbers: [...wanted, ...stored.filter((number) => number > count)] };
 }
@@ -81,17 +81,17 @@ export async function runSupervisor(
     memoryMax: settings.memory.max,
   });
 
-  const folders = settings.storage === 'disk' ? new ProcessFolders(settings.data) : null;
+  const directories = settings.storage === 'disk' ? new ProcessDirectories(settings.data) : null;
   const environment = { ...process.env, ...ownTokenFor(settings) };
   let supervisor: Supervisor | null = null;
   let stopListening: () => void;
   let id: string;
   try {
-    if (folders !== null) await requireKnownFormat(settings.data);
+    if (directories !== null) await requireKnownFormat(settings.data);
     stopListening = await listenShared(clientAddresses(settings), (socket, listener) =>
       supervisor === null ? socket.destroy() : supervisor.onConnection(socket, listener),
     );
-    id = folders?.open() ?? generateMachineId();
+    id = directories?.open() ?? generateMachineId();
   } catch (error) {
     if (!isError(error)) throw error;
     fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);
@@ -108,12 +108,12 @@ export async function runSupervisor(
       orderFor: (number) => ({
         number,
         settings: settingsOfProcess(settings, { id, ...processes }, number),
-        isLeaving: folders?.prepare(number, number > processes.count) ?? false,
+        isLeaving: directories?.prepare(number, number > processes.count) ?? false,
       }),
       fork: (order, events) => new ForkedProcess(order, environment, events),
-      deleteFolder: (number) => folders?.delete(number),
+      deleteDirectory: (number) => directories?.delete(number),
       onStarted: () => {
-        if (folders !== null) storeSettings(settings.data, loaded.toStore);
+        if (directories !== null) storeSettings(settings.data, loaded.toStore);
         const { grpc, resp, http, storage } = settings;
         logger.info('all processes are listening', {
           grpc,
@@ -139,9 +139,11 @@ export async function runSupervisor(
  * Checks the data directory's format. The supervisor must do this itself, because it writes to the directory before any
  * node has checked it.
  */
-function requireKnownFormat(folder: string): Promise<void> {
+function requireKnownFormat(directory: string): Promise<void> {
   return new Promise((resolve, reject) =>
-    checkFormat(nodeFiles, folder, KNOWN_VERSIONS, (error) => (error === null ? resolve() : reject(error))),
+    checkFormat(nodeFiles, directory, KNOWN_VERSIONS, (error) =>
+      error === null ? resolve() : reject(error),
+    ),
   );
 }
 

@@ -33,7 +33,7 @@ export {
 } from './memory.js';
 export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
 export {
-  dataFolderOf,
+  dataDirectoryOf,
   describeSettings,
   hasStoredSettings,
   loadSettings,

@@ -167,7 +167,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
 }
 
 /** Returns the data directory, which has to be known before the stored settings can be read. */
-export function dataFolderOf(sources: Omit<SettingsSources, 'stored'>): string {
+export function dataDirectoryOf(sources: Omit<SettingsSources, 'stored'>): string {
   const value = givenValue('data', sources);
   return typeof value === 'string' && value !== '' ? value : nodeSettingsSchema.parse({}).data;
 }

@@ -32,7 +32,7 @@ export function processCount({ processes }: NodeSettings, cores: number, memoryB
 }
 
 /** A process's own directory within the data directory. */
-export function processFolder(data: string, number: number): string {
+export function processDirectory(data: string, number: number): string {
   return number === 1 ? data : `${data}/processes/${number}`;
 }
 
@@ -49,7 +49,7 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
   return {
     ...server,
     processes: machine.count,
-    data: processFolder(server.data, number),
+    data: processDirectory(server.data, number),
     grpc: own(server.grpc, 0),
     peer: number === 1 ? server.peer : own(server.peer, 1),
     http: own(server.http, 2),
@@ -64,7 +64,7 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
     replicas: server.single ? 1 : server.replicas,
     label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
     memory: { ...memory, max: memory.max === 'auto' ? 'auto' : Math.floor(memory.max / machine.count) },
-    audit: { ...audit, directory: audit.directory === '' ? '' : processFolder(audit.directory, number) },
+    audit: { ...audit, directory: audit.directory === '' ? '' : processDirectory(audit.directory, number) },
   };
 }
 

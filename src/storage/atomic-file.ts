@@ -25,13 +25,13 @@ export function closeAfter(file: OpenFile, error: Error | null, done: Done): voi
 
 export function writeAtomically(
   files: Files,
-  folder: string,
+  directory: string,
   name: string,
   content: Uint8Array | ((file: OpenFile, written: Done) => void),
   done: Done,
   mode: 'create' | 'private' = 'create',
 ): void {
-  const temporary = `${folder}/${name}.tmp`;
+  const temporary = `${directory}/${name}.tmp`;
   files.open(temporary, mode, (error, file) => {
     if (error || !file) return done(error);
     const write: Step = (next) =>
@@ -41,8 +41,8 @@ export function writeAtomically(
         if (failure) return done(failure);
         runSteps(
           [
-            (next) => files.rename(temporary, `${folder}/${name}`, next),
-            (next) => files.syncFolder(folder, next),
+            (next) => files.rename(temporary, `${directory}/${name}`, next),
+            (next) => files.syncDirectory(directory, next),
           ],
           done,
         );

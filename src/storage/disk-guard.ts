@@ -17,7 +17,7 @@ const POLL_MS = 1_000;
 const BALLAST_CHUNK_BYTES = 1024 * 1024;
 
 export interface DiskGuardDeps {
-  readonly folder: string;
+  readonly directory: string;
   readonly files: Files;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -69,7 +69,7 @@ export class DiskGuard {
 
   /** Checks the disk now. An error leaves the state unchanged. */
   check(done: Done): void {
-    this.deps.files.space(this.deps.folder, (error, freeBytes, totalBytes) => {
+    this.deps.files.space(this.deps.directory, (error, freeBytes, totalBytes) => {
       if (this.stopped) return done(null);
       if (error) {
         this.deps.logger.warn('could not determine free disk space', { error: error.message });
@@ -90,9 +90,9 @@ export class DiskGuard {
   /** Deletes the ballast, which frees space for the writes needed to recover from a full disk. */
   giveUpBallast(done: Done): void {
     this.gaveUp = true;
-    const { files, folder } = this.deps;
+    const { files, directory } = this.deps;
     runSteps(
-      [(next) => files.remove(this.ballastPath(), next), (next) => files.syncFolder(folder, next)],
+      [(next) => files.remove(this.ballastPath(), next), (next) => files.syncDirectory(directory, next)],
       done,
     );
   }
@@ -127,7 +127,7 @@ export class DiskGuard {
   }
 
   private ballastPath(): string {
-    return `${this.deps.folder}/ballast`;
+    return `${this.deps.directory}/ballast`;
   }
 
   private maybeCreateBallast(done: () => void): void {

@@ -26,8 +26,8 @@ export const FORMAT_NUMBER = 8;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
 const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n$/;
 
-export function formatPath(folder: string): string {
-  return `${folder}/FORMAT`;
+export function formatPath(directory: string): string {
+  return `${directory}/FORMAT`;
 }
 
 /**
@@ -35,57 +35,57 @@ export function formatPath(folder: string): string {
  */
 export function checkFormat(
   files: Files,
-  folder: string,
+  directory: string,
   known: VersionRange,
   done: (error: Error | null, present: boolean) => void,
 ): void {
-  files.readAll(formatPath(folder), (error, bytes) => {
+  files.readAll(formatPath(directory), (error, bytes) => {
     if (error) return done(error, false);
     if (bytes === null) return done(null, false);
-    const refusal = refusalOf(decodeUtf8(bytes), folder, known);
+    const refusal = refusalOf(decodeUtf8(bytes), directory, known);
     done(refusal, refusal === null);
   });
 }
 
-function refusalOf(text: string, folder: string, known: VersionRange): Error | null {
+function refusalOf(text: string, directory: string, known: VersionRange): Error | null {
   const format = FIRST_LINE.exec(text);
-  if (!format) return unknownFormat(folder);
+  if (!format) return unknownFormat(directory);
   const found = Number(format[1]);
   if (found > FORMAT_NUMBER) {
-    const what = `${folder} has format ${found}, but this build supports only format ${FORMAT_NUMBER}; use a newer version`;
+    const what = `${directory} has format ${found}, but this build supports only format ${FORMAT_NUMBER}; use a newer version`;
     return new StorageError('NEWER_FORMAT', what);
   }
   if (found < FORMAT_NUMBER) {
     const what =
-      `${folder} has format ${found}, and this build reads only format ${FORMAT_NUMBER}. Nothing was changed. ` +
+      `${directory} has format ${found}, and this build reads only format ${FORMAT_NUMBER}. Nothing was changed. ` +
       'To keep the data, start the old build and run `quorate export`, then start this build with an empty data ' +
       'directory and run `quorate import`';
     return new StorageError('OLD_FORMAT', what);
   }
   const version = SECOND_LINE.exec(text);
-  if (!version) return unknownFormat(folder);
+  if (!version) return unknownFormat(directory);
   const clusterVersion = Number(version[1]);
   return knowsVersion(known, clusterVersion)
     ? null
-    : new UnknownVersionError(`the data directory ${folder}`, clusterVersion, known);
+    : new UnknownVersionError(`the data directory ${directory}`, clusterVersion, known);
 }
 
-function unknownFormat(folder: string): Error {
-  const what = `${formatPath(folder)} is not a Quorate format file; check the path of the data directory`;
+function unknownFormat(directory: string): Error {
+  const what = `${formatPath(directory)} is not a Quorate format file; check the path of the data directory`;
   return new StorageError('UNKNOWN_FORMAT', what);
 }
 
-export function writeFormat(files: Files, folder: string, clusterVersion: number, done: Done): void {
+export function writeFormat(files: Files, directory: string, clusterVersion: number, done: Done): void {
   const text = `quorate format ${FORMAT_NUMBER}\ncluster version ${clusterVersion}\n`;
-  writeAtomically(files, folder, 'FORMAT', encodeUtf8(text), done);
+  writeAtomically(files, directory, 'FORMAT', encodeUtf8(text), done);
 }
 
 /** Rewrites the file if it has a lower cluster version. */
-export function raiseFormat(files: Files, folder: string, clusterVersion: number, done: Done): void {
-  files.readAll(formatPath(folder), (error, bytes) => {
+export function raiseFormat(files: Files, directory: string, clusterVersion: number, done: Done): void {
+  files.readAll(formatPath(directory), (error, bytes) => {
     if (error) return done(error);
     const version = SECOND_LINE.exec(bytes === null ? '' : decodeUtf8(bytes));
     if (version && Number(version[1]) >= clusterVersion) done(null);
-    else writeFormat(files, folder, clusterVersion, done);
+    else writeFormat(files, directory, clusterVersion, done);
   });
 }

@@ -6,7 +6,7 @@ export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoint
 export { BufferedColdStore } from './buffered-cold-store.js';
 export { DiskGuard, type DiskState } from './disk-guard.js';
 export { StorageError } from './errors.js';
-export { FolderGuard } from './folder-guard.js';
+export { DirectoryGuard } from './directory-guard.js';
 export { checkFormat, FORMAT_NUMBER, raiseFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore } from './log/open-log-store.js';

@@ -18,19 +18,21 @@ export interface SecretFileDeps {
 /** `done` receives a null secret if the file is missing or corrupt. */
 export function readSecretFile(
   { files, crc32 }: SecretFileDeps,
-  folder: string,
+  directory: string,
   done: (error: Error | null, secret: ClusterSecret | null) => void,
 ): void {
-  files.readAll(`${folder}/${NAME}`, (error, bytes) => done(error, bytes && decodeSecretFile(bytes, crc32)));
+  files.readAll(`${directory}/${NAME}`, (error, bytes) =>
+    done(error, bytes && decodeSecretFile(bytes, crc32)),
+  );
 }
 
 export function writeSecretFile(
   { files, crc32 }: SecretFileDeps,
-  folder: string,
+  directory: string,
   secret: ClusterSecret,
   done: Done,
 ): void {
-  writeAtomically(files, folder, NAME, encodeSecretFile(secret, crc32), done, 'private');
+  writeAtomically(files, directory, NAME, encodeSecretFile(secret, crc32), done, 'private');
 }
 
 export function encodeSecretFile(

@@ -46,7 +46,7 @@ export class Reachability {
     this.changes++;
   }
 
-  hears(witness: NodeId, node: NodeId): boolean {
+  canReach(witness: NodeId, node: NodeId): boolean {
     return this.reports.get(witness)?.unreachable.includes(node) !== true;
   }
 
@@ -57,7 +57,7 @@ export class Reachability {
    */
   isIsolated(node: NodeId, others: readonly NodeId[]): boolean {
     const present = others.filter((other) => !this.isMissedByMost(other));
-    const broken = present.filter((other) => !this.hears(other, node) || !this.hears(node, other));
+    const broken = present.filter((other) => !this.canReach(other, node) || !this.canReach(node, other));
     return 2 * broken.length > present.length;
   }
 

@@ -11,17 +11,17 @@ import { skipWithout } from '../support/platforms/features.js';
 describe('files, simulated', () => {
   filesSuite(async () => {
     const host = simDiskHost();
-    const made = new Promise<void>((resolve) => host.files.makeFolder('/data', () => resolve()));
+    const made = new Promise<void>((resolve) => host.files.makeDirectory('/data', () => resolve()));
     await host.wait(made);
-    return { files: host.files, folder: '/data', wait: host.wait };
+    return { files: host.files, directory: '/data', wait: host.wait };
   });
 });
 
 describe('files, in memory', () => {
   filesSuite(async () => {
     const files = new MemoryFiles();
-    await new Promise((resolve) => files.makeFolder('./data', resolve));
-    return { files, folder: './data', wait: (outcome) => outcome };
+    await new Promise((resolve) => files.makeDirectory('./data', resolve));
+    return { files, directory: './data', wait: (outcome) => outcome };
   });
 });
 
@@ -31,15 +31,15 @@ describe('files, real', () => {
   filesSuite(() =>
     Promise.resolve({
       files: nodeFiles,
-      folder: mkdtempSync(join(root, 'x-')),
+      directory: mkdtempSync(join(root, 'x-')),
       wait: (outcome) => outcome,
     }),
   );
 
   it('a new directory is not accessible to other users', async (context) => {
     skipWithout('file modes and owners', context);
-    const folder = join(root, 'data');
-    expect(await new Promise((resolve) => nodeFiles.makeFolder(folder, resolve))).toBeNull();
-    expect(statSync(folder).mode & 0o777).toBe(0o700);
+    const directory = join(root, 'data');
+    expect(await new Promise((resolve) => nodeFiles.makeDirectory(directory, resolve))).toBeNull();
+    expect(statSync(directory).mode & 0o777).toBe(0o700);
   });
 });

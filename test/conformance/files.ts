@@ -5,8 +5,8 @@ import { skipWithout } from '../support/platforms/features.js';
 
 export interface FilesHost {
   readonly files: Files;
-  /** A folder that exists and is empty. */
-  readonly folder: string;
+  /** A directory that exists and is empty. */
+  readonly directory: string;
   readonly wait: <T>(outcome: Promise<T>) => Promise<T>;
 }
 
@@ -44,7 +44,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('writes and reads at offsets, and reports the size', async () => {
     const host = await makeHost();
-    const file = await openFile(host, `${host.folder}/a`, 'create');
+    const file = await openFile(host, `${host.directory}/a`, 'create');
     await run(host, (done) => file.write(0, bytes('hello world'), done));
     await run(host, (done) => file.write(6, bytes('there, you'), done));
     expect(await call<number>(host, (done) => file.size(done))).toBe(16);
@@ -62,7 +62,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('opens by mode: read must exist, create empties, update keeps', async () => {
     const host = await makeHost();
-    const path = `${host.folder}/a`;
+    const path = `${host.directory}/a`;
     await expect(openFile(host, path, 'read')).rejects.toMatchObject({ code: 'ENOENT' });
     await writeAll(host, path, 'first');
     const kept = await openFile(host, path, 'update');
@@ -79,21 +79,21 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('requires the parent directory of a file, and creates directories recursively', async () => {
     const host = await makeHost();
-    const deep = `${host.folder}/x/y`;
+    const deep = `${host.directory}/x/y`;
     await expect(openFile(host, `${deep}/a`, 'create')).rejects.toMatchObject({ code: 'ENOENT' });
-    await run(host, (done) => host.files.makeFolder(deep, done));
-    await run(host, (done) => host.files.makeFolder(deep, done));
+    await run(host, (done) => host.files.makeDirectory(deep, done));
+    await run(host, (done) => host.files.makeDirectory(deep, done));
     await writeAll(host, `${deep}/b`, '2');
     await writeAll(host, `${deep}/a`, '1');
     expect(await call<string[]>(host, (done) => host.files.list(deep, done))).toEqual(['a', 'b']);
-    expect(await call<string[]>(host, (done) => host.files.list(`${host.folder}/none`, done))).toEqual([]);
-    await run(host, (done) => host.files.syncFolder(deep, done));
+    expect(await call<string[]>(host, (done) => host.files.list(`${host.directory}/none`, done))).toEqual([]);
+    await run(host, (done) => host.files.syncDirectory(deep, done));
   });
 
   it('renames over an existing file, which stays readable if it was open', async (context) => {
     skipWithout('renaming files and directories that are in use', context);
     const host = await makeHost();
-    const [from, to] = [`${host.folder}/from`, `${host.folder}/to`];
+    const [from, to] = [`${host.directory}/from`, `${host.directory}/to`];
     await writeAll(host, to, 'old');
     await writeAll(host, from, 'new');
     const old = await openFile(host, to, 'read');
@@ -109,7 +109,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('removes files, and ignores missing ones', async () => {
     const host = await makeHost();
-    const path = `${host.folder}/a`;
+    const path = `${host.directory}/a`;
     await writeAll(host, path, 'x');
     await run(host, (done) => host.files.remove(path, done));
     await run(host, (done) => host.files.remove(path, done));
@@ -118,7 +118,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('opens a file for synced writes without emptying it', async () => {
     const host = await makeHost();
-    const path = `${host.folder}/a`;
+    const path = `${host.directory}/a`;
     await writeAll(host, path, 'first');
     const file = await openFile(host, path, 'synced');
     await run(host, (done) => file.write(1, bytes('IR'), done));
@@ -128,22 +128,23 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
 
   it('lists directories, and removes one with its files or ignores a missing one', async () => {
     const host = await makeHost();
-    const list = () => call<string[]>(host, (done) => host.files.list(host.folder, done));
+    const list = () => call<string[]>(host, (done) => host.files.list(host.directory, done));
     for (const name of ['x', 'xy']) {
-      await run(host, (done) => host.files.makeFolder(`${host.folder}/${name}`, done));
-      await writeAll(host, `${host.folder}/${name}/a`, name);
+      await run(host, (done) => host.files.makeDirectory(`${host.directory}/${name}`, done));
+      await writeAll(host, `${host.directory}/${name}/a`, name);
     }
     expect(await list()).toEqual(['x', 'xy']);
-    for (let i = 0; i < 2; i++) await run(host, (done) => host.files.removeFolder(`${host.folder}/x`, done));
+    for (let i = 0; i < 2; i++)
+      await run(host, (done) => host.files.removeDirectory(`${host.directory}/x`, done));
     expect(await list()).toEqual(['xy']);
-    expect(await readAll(host, `${host.folder}/x/a`)).toBeNull();
-    expect(text(await readAll(host, `${host.folder}/xy/a`))).toBe('xy');
+    expect(await readAll(host, `${host.directory}/x/a`)).toBeNull();
+    expect(text(await readAll(host, `${host.directory}/xy/a`))).toBe('xy');
   });
 
   it('writes and reads a large file in one call each', async () => {
     const host = await makeHost();
     const large = new Uint8Array(3 * 1024 * 1024).map((_, i) => (i * 31) >> 3);
-    const file = await openFile(host, `${host.folder}/large`, 'create');
+    const file = await openFile(host, `${host.directory}/large`, 'create');
     await run(host, (done) => file.write(0, large, done));
     const read = await call<Uint8Array>(host, (done) => file.read(0, new Uint8Array(large.length), done));
     expect(Buffer.compare(read, large)).toBe(0);
@@ -154,7 +155,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     const host = await makeHost();
     const [free, total] = await host.wait(
       new Promise<[number, number]>((resolve, reject) =>
-        host.files.space(host.folder, (error, freeBytes, totalBytes) =>
+        host.files.space(host.directory, (error, freeBytes, totalBytes) =>
           error ? reject(error) : resolve([freeBytes, totalBytes]),
         ),
       ),

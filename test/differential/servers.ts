@@ -30,7 +30,7 @@ export function hasRedis(): boolean {
 /** Starts an empty Redis server, and returns its port. */
 export async function startRedis(sandbox: Sandbox): Promise<number> {
   const [port = 0] = await freePorts(1);
-  const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.folder];
+  const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.directory];
   // Blocking commands time out only on a server tick.
   words.push('--hz', '500');
   // Lua in Redis compares strings according to the locale.

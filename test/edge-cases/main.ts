@@ -129,10 +129,10 @@ async function runTests(only: readonly number[] | null): Promise<RunRecord> {
 
 /** Returns the integration test files that have a title starting with one of the numbers. */
 function integrationFiles(only: readonly number[] | null): string[] {
-  const folder = path.join(root, 'test', 'integration');
-  return readdirSync(folder)
+  const directory = path.join(root, 'test', 'integration');
+  return readdirSync(directory)
     .filter((name) => name.endsWith('.test.ts'))
-    .map((name) => path.join(folder, name))
+    .map((name) => path.join(directory, name))
     .filter((file) => {
       const titles = readFileSync(file, 'utf8').matchAll(/['"`]((?:[A-Z]+\d+[:,]? )+)/g);
       const numbers = [...titles].flatMap((match) => numbersOfTitle(match[1] ?? ''));
@@ -141,8 +141,8 @@ function integrationFiles(only: readonly number[] | null): string[] {
 }
 
 async function runOnce(words: readonly string[]): Promise<RunRecord> {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-edge-'));
-  const file = path.join(folder, 'record.json');
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-edge-'));
+  const file = path.join(directory, 'record.json');
   try {
     const { code, out } = await vitest(['run', '--reporter', REPORTER, ...words], {
       QUORATE_EDGE_CASES: file,
@@ -156,7 +156,7 @@ async function runOnce(words: readonly string[]): Promise<RunRecord> {
     const isSilent = code !== 0 && record.errors.length === 0 && record.failures === 0;
     return isSilent ? { ...record, errors: [`the test runner exited with code ${code}`] } : record;
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -24,14 +24,14 @@ export interface Limits {
    * How long to wait before reporting a hang. After an HTTP/2 error, a node keeps the socket for 50 s, until its ping
    * fails.
    */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   readonly heapGrowthBytesMax: number;
   /** Buffers hold the newest log entries and changes, up to their own limits. */
   readonly bufferGrowthBytesMax: number;
 }
 
 export const LIMITS: Limits = {
-  patienceMs: 90_000,
+  timeoutMs: 90_000,
   heapGrowthBytesMax: 24 * MIB,
   bufferGrowthBytesMax: 128 * MIB,
 };
@@ -51,10 +51,10 @@ export function checkNoException(node: ServerNode): void {
   if (line !== undefined) throw new Finding('crash', `node ${node.number} has logged an exception:\n${line}`);
 }
 
-export async function inTime<T>(work: Promise<T>, what: string, { patienceMs }: Limits): Promise<T> {
+export async function inTime<T>(work: Promise<T>, what: string, { timeoutMs }: Limits): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Finding('hang', `${what} within ${patienceMs} ms`)), patienceMs);
+    timer = setTimeout(() => reject(new Finding('hang', `${what} within ${timeoutMs} ms`)), timeoutMs);
   });
   return Promise.race([work, late]).finally(() => clearTimeout(timer));
 }
@@ -135,7 +135,7 @@ export async function usageOf(node: ServerNode, limits: Limits): Promise<Usage> 
     checkRunning([node]);
     return report() !== null;
   };
-  await until(isReported, 'a report', limits.patienceMs).catch((error: unknown) => {
+  await until(isReported, 'a report', limits.timeoutMs).catch((error: unknown) => {
     throw error instanceof Finding
       ? error
       : new Finding('hang', `node ${node.number} doesn't report its memory`);
@@ -145,9 +145,9 @@ export async function usageOf(node: ServerNode, limits: Limits): Promise<Usage> 
 }
 
 function socketsOf({ running }: ServerNode): number {
-  const folder = `/proc/${running?.pid}/fd`;
-  return readdirSync(folder).filter((fd) =>
-    statSync(`${folder}/${fd}`, { throwIfNoEntry: false })?.isSocket(),
+  const directory = `/proc/${running?.pid}/fd`;
+  return readdirSync(directory).filter((fd) =>
+    statSync(`${directory}/${fd}`, { throwIfNoEntry: false })?.isSocket(),
   ).length;
 }
 
@@ -157,7 +157,7 @@ const SOCKET_GROWTH_MAX = 4;
 /** Returns how much the node's resource usage has grown. */
 export async function checkGrowth(node: ServerNode, before: Usage, limits: Limits): Promise<Usage> {
   const added = (): number => socketsOf(node) - before.sockets;
-  await until(() => added() <= SOCKET_GROWTH_MAX, 'sockets close', limits.patienceMs).catch(() => {
+  await until(() => added() <= SOCKET_GROWTH_MAX, 'sockets close', limits.timeoutMs).catch(() => {
     throw new Finding('growth', `node ${node.number} keeps ${added()} more sockets`);
   });
   const now = await usageOf(node, limits);

@@ -42,10 +42,10 @@ function say(line: string): void {
 }
 
 function saveEvidence({ nodes }: FuzzedCluster, inputs: readonly Input[]): string {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-fuzz-'));
-  inputs.forEach(({ bytes }, i) => writeFileSync(path.join(folder, `input-${i}`), bytes));
-  for (const { logFile } of nodes) copyFileSync(logFile, path.join(folder, path.basename(logFile)));
-  return folder;
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-fuzz-'));
+  inputs.forEach(({ bytes }, i) => writeFileSync(path.join(directory, `input-${i}`), bytes));
+  for (const { logFile } of nodes) copyFileSync(logFile, path.join(directory, path.basename(logFile)));
+  return directory;
 }
 
 /** Returns the exit code. */
@@ -73,8 +73,8 @@ async function run(cluster: FuzzedCluster): Promise<number> {
     }
   } catch (error) {
     if (!(error instanceof Finding)) throw error;
-    finding = { seed, text: error.message, folder: saveEvidence(cluster, inputsOf(source, seed)) };
-    say(`FAILED seed ${seed}: ${finding.text}\ninputs and node logs: ${finding.folder}`);
+    finding = { seed, text: error.message, directory: saveEvidence(cluster, inputsOf(source, seed)) };
+    say(`FAILED seed ${seed}: ${finding.text}\ninputs and node logs: ${finding.directory}`);
     say(`repeat: npm run fuzz -- --door ${door} --seed ${seed} --rounds 1`);
     say(`with the rounds before it: --seed ${firstSeed} --rounds ${seed - firstSeed + 1}`);
   } finally {
@@ -90,7 +90,7 @@ const cluster = new FuzzedCluster();
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.once(signal, () => {
     for (const { running } of cluster.nodes) running?.process.kill('SIGKILL');
-    rmSync(cluster.sandbox.folder, { recursive: true, force: true });
+    rmSync(cluster.sandbox.directory, { recursive: true, force: true });
     process.exit(128 + os.constants.signals[signal]);
   });
 }

@@ -62,7 +62,7 @@ export async function recordPeer(cluster: FuzzedCluster): Promise<InputSource> {
   cluster.nodes = cluster.nodes.slice(0, -1);
 
   const secret = must(
-    decodeSecretFile(readFileSync(`${last.folder}/cluster-secret`), crc32),
+    decodeSecretFile(readFileSync(`${last.directory}/cluster-secret`), crc32),
     'the cluster secret',
   );
   const authenticator = authenticatorOf({ secret, wallMs: Date.now() }, nodeId);

@@ -1,5 +1,5 @@
 /**
- * The clusters that all tests in this folder share, each with three nodes on free ports. `inject('nodes')` returns the
+ * The clusters that all tests in this directory share, each with three nodes on free ports. `inject('nodes')` returns the
  * addresses of the 16-shard cluster, and `inject('layouts')` adds a single-shard cluster. Each test uses its own key
  * prefix.
  *

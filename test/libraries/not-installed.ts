@@ -1,4 +1,4 @@
-/** A placeholder for this folder's tests when their packages aren't installed. */
+/** A placeholder for this directory's tests when their packages aren't installed. */
 import { it } from 'vitest';
 
 it('programs that use Redis', (context) =>

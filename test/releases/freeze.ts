@@ -136,7 +136,7 @@ async function record(sandbox: Sandbox): Promise<Files> {
     ['backup.key', readFileSync(sandbox.path('backup.key'))],
   ]);
   addDirectory(files, 'golden', 'test/golden');
-  addDirectory(files, 'data', node.folder);
+  addDirectory(files, 'data', node.directory);
   addDirectory(files, 'backup', sandbox.path('backup'));
   return files;
 }

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { sep } from 'node:path';
 import { expect, it } from 'vitest';
 
-const FOLDERS = [
+const DIRECTORIES = [
   'src',
   'console',
   'chaos',
@@ -19,9 +19,9 @@ const FOLDERS = [
   'deploy',
   '.ci',
 ];
-const files = FOLDERS.flatMap((folder) =>
-  readdirSync(folder, { recursive: true, encoding: 'utf8' }).map(
-    (name) => `/${folder}/${name.replaceAll(sep, '/')}`,
+const files = DIRECTORIES.flatMap((directory) =>
+  readdirSync(directory, { recursive: true, encoding: 'utf8' }).map(
+    (name) => `/${directory}/${name.replaceAll(sep, '/')}`,
   ),
 )
   .filter((name) => !/\/(node_modules|dist|site\/pages)\//.test(name))

@@ -23,11 +23,13 @@ const TITLE = /(?:['"`]|^# |^== )((?:[A-Z]+\d+[:,]? )+)/gm;
 /** These files test the edge case tooling, and are full of strings that look like titles. */
 const ABOUT_PAGES: readonly string[] = ['structure/edge-cases', 'unit/edge-cases/judge'];
 
-function filesBelow(folder: string): string[] {
-  return readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => path.join(folder, name));
+function filesBelow(directory: string): string[] {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' }).map((name) =>
+    path.join(directory, name),
+  );
 }
 
-/** Returns the files in a folder, or just the file if `place` is a file. */
+/** Returns the files in a directory, or just the file if `place` is a file. */
 function filesAt(place: string): string[] {
   return statSync(place).isFile() ? [place] : filesBelow(place);
 }

@@ -9,7 +9,7 @@ import { expect, it } from 'vitest';
 
 import { FINDING_KINDS } from '../../src/operations/findings/finding.js';
 
-const FOLDER = path.resolve(import.meta.dirname, '..', 'sim', 'doctor');
+const DIRECTORY = path.resolve(import.meta.dirname, '..', 'sim', 'doctor');
 const TITLE = /test\(\s*['"`]finding ([a-z_, ]+): /g;
 
 /** The kinds of findings that the test titles name. */
@@ -18,8 +18,8 @@ function playedIn(source: string): string[] {
 }
 
 it('every doctor finding has a test, and every test names an existing finding', () => {
-  const files = readdirSync(FOLDER).filter((name) => /^doctor-.*\.test\.ts$/.test(name));
-  const played = new Set(files.flatMap((name) => playedIn(readFileSync(path.join(FOLDER, name), 'utf8'))));
+  const files = readdirSync(DIRECTORY).filter((name) => /^doctor-.*\.test\.ts$/.test(name));
+  const played = new Set(files.flatMap((name) => playedIn(readFileSync(path.join(DIRECTORY, name), 'utf8'))));
   expect([...played].sort()).toEqual([...FINDING_KINDS].sort());
 });
 

@@ -1,4 +1,4 @@
-/** The `generated` folders hold exactly what `npm run proto` writes. */
+/** The `generated` directories hold exactly what `npm run proto` writes. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -17,11 +17,11 @@ it('has no other files in the generated folders', () => {
 });
 
 it('rejects duplicate message names', ({ onTestFinished }) => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-proto-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-proto-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
   const sourcesWith = (name: string, definitions: string): string[] => {
-    writeFileSync(path.join(folder, name), `syntax = "proto3"; package test; ${definitions}`);
-    return [path.join(folder, name)];
+    writeFileSync(path.join(directory, name), `syntax = "proto3"; package test; ${definitions}`);
+    return [path.join(directory, name)];
   };
   checkTogether(TARGETS);
   const targets = ['a.proto', 'b.proto'].map((name) => ({ sources: sourcesWith(name, 'message Lock {}') }));

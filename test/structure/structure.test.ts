@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { checkFolders } from './checks/folders.js';
+import { checkDirectories } from './checks/directories.js';
 import { checkImports } from './checks/imports.js';
 import { checkPlatform } from './checks/platform.js';
 import { checkPurity } from './checks/purity.js';
@@ -131,8 +131,8 @@ const RULES: Readonly<Record<string, Rule>> = {
       ],
     },
   },
-  folders: {
-    check: checkFolders,
+  directories: {
+    check: checkDirectories,
     about: "sibling subfolders don't import each other in a cycle",
     breaking: { cycle: ['src/kv/feed -> src/kv/table -> src/kv/state -> src/kv/feed'] },
   },

@@ -71,7 +71,7 @@ export function createAccess(
 export function withoutLogins(control: ControlHandler, cache: CacheHandler, isReady: boolean): RpcHandlers {
   return {
     logIn: (_caller, _authorization, done) => done({ refusal: null, control, cache }),
-    lacksLogin: () => false,
+    needsLogin: () => false,
     ready: () => isReady,
     alive: () => true,
   };

@@ -39,13 +39,13 @@ function titleOf(file: string, cases: readonly Case[]): string {
 }
 
 /**
- * Defines one test per file in `folder`. `createRunner` creates a fresh world and returns a function that runs one
+ * Defines one test per file in `directory`. `createRunner` creates a fresh world and returns a function that runs one
  * command line.
  */
-export function testScripts(folder: string, createRunner: () => (command: string) => string): void {
-  const files = readdirSync(folder).filter((file) => file.endsWith('.txt'));
+export function testScripts(directory: string, createRunner: () => (command: string) => string): void {
+  const files = readdirSync(directory).filter((file) => file.endsWith('.txt'));
   for (const file of files.sort()) {
-    const path = `${folder}/${file}`;
+    const path = `${directory}/${file}`;
     const cases = parse(readFileSync(path, 'utf8'));
     test(`${titleOf(file, cases)} (${file})`, () => {
       const run = createRunner();
@@ -57,7 +57,7 @@ export function testScripts(folder: string, createRunner: () => (command: string
       for (const one of actual) expect(print(one, one.output)).toBe(print(one, one.expected));
     });
   }
-  test(`${folder} holds scripts`, () => expect(files.length).toBeGreaterThan(0));
+  test(`${directory} holds scripts`, () => expect(files.length).toBeGreaterThan(0));
 }
 
 function runCase(one: Case, run: (command: string) => string): string {

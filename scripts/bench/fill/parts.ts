@@ -5,7 +5,7 @@ import net from 'node:net';
 import path from 'node:path';
 
 import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
-import { inFolder, print, type BenchContext } from '../bench-context.js';
+import { inDirectory, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
 import { measureNode } from '../memory/servers.js';
@@ -37,10 +37,10 @@ const STEP_MS_MAX = 1_800_000;
 const REDIS_REWRITES = ['--appendfsync', 'everysec', '--auto-aof-rewrite-percentage', '100'];
 
 /** Measures write amplification over the lifetime of all nodes. */
-export async function countWrites(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+export async function countWrites(context: BenchContext, fill: Fill, directory: string): Promise<Figures> {
   if (!hasTool('strace')) throw new Error('strace is not installed (Debian: strace)');
-  const traces = path.join(folder, 'traces');
-  const data = path.join(realpathSync(folder), 'data');
+  const traces = path.join(directory, 'traces');
+  const data = path.join(realpathSync(directory), 'data');
   for (const each of [traces, data]) mkdirSync(each);
   const cluster = await start({ ...context, tracer: traceCommand(traces) }, fill, data);
   let logBytes: number;
@@ -82,8 +82,8 @@ export async function countWrites(context: BenchContext, fill: Fill, folder: str
 }
 
 /** Measures the fill's write rate, and the CPU time of a restart afterward. */
-export async function timeFill(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
-  const cluster = await start(context, fill, folder);
+export async function timeFill(context: BenchContext, fill: Fill, directory: string): Promise<Figures> {
+  const cluster = await start(context, fill, directory);
   const port = cluster.forwardPorts[0] as number;
   let figures: Record<string, number>;
   try {
@@ -110,18 +110,18 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
     print('skipping the Redis restart: Redis is not installed (Debian: redis-tools)');
     return figures;
   }
-  const redisSeconds = await inFolder(context, (own) => timeRedisRestart(context, fill, own));
+  const redisSeconds = await inDirectory(context, (own) => timeRedisRestart(context, fill, own));
   const share = (figures['restart.cpu'] as number) / redisSeconds;
   return { ...figures, 'restart.redis-cpu': redisSeconds, 'restart.cpu/redis': share };
 }
 
 /** Measures how long the nodes' event loops are blocked during the fill, in CPU time. This includes serving clients. */
-export async function measureStalls(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+export async function measureStalls(context: BenchContext, fill: Fill, directory: string): Promise<Figures> {
   const probe = new URL('stall-probe.mjs', import.meta.url).href;
   const cluster = await start(
     { ...context, nodeArgs: [...context.nodeArgs, '--import', probe] },
     fill,
-    folder,
+    directory,
   );
   const port = cluster.forwardPorts[0] as number;
   try {
@@ -131,7 +131,7 @@ export async function measureStalls(context: BenchContext, fill: Fill, folder: s
     await writeAllKeys(context, fill, port, cluster.pids);
     const nodeMinutes = (fill.nodes * (Date.now() - sinceMs)) / 60_000;
     const stallsMs = cluster.pids
-      .flatMap((pid) => readFileSync(path.join(folder, `stalls-${pid}`), 'latin1').split('\n'))
+      .flatMap((pid) => readFileSync(path.join(directory, `stalls-${pid}`), 'latin1').split('\n'))
       .map((line) => line.split(' ').map(Number))
       .flatMap(([atMs = 0, ms = 0]) => (atMs >= sinceMs ? [ms] : []));
     return {
@@ -147,12 +147,12 @@ function smallSeconds({ keys }: Fill): number {
   return Math.min(SMALL_SECONDS_MAX, Math.max(0.5, keys / SMALL_KEYS));
 }
 
-export async function measureMemory(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
-  return { 'memory.per-key': await measureNode(context, folder, Math.min(fill.keys, MEMORY_KEYS)) };
+export async function measureMemory(context: BenchContext, fill: Fill, directory: string): Promise<Figures> {
+  return { 'memory.per-key': await measureNode(context, directory, Math.min(fill.keys, MEMORY_KEYS)) };
 }
 
-async function timeRedisRestart(context: BenchContext, fill: Fill, folder: string): Promise<number> {
-  const first = await startRedis(context, folder, REDIS_REWRITES);
+async function timeRedisRestart(context: BenchContext, fill: Fill, directory: string): Promise<number> {
+  const first = await startRedis(context, directory, REDIS_REWRITES);
   try {
     await writeAllKeys(context, fill, first.port, first.pids);
     const isIdle = async (): Promise<boolean> =>
@@ -161,7 +161,7 @@ async function timeRedisRestart(context: BenchContext, fill: Fill, folder: strin
   } finally {
     await first.stop();
   }
-  const second = await startRedis(context, folder, REDIS_REWRITES);
+  const second = await startRedis(context, directory, REDIS_REWRITES);
   try {
     await untilAllKeys(fill, second.port);
     return cpuSecondsOf(second.pids);
@@ -170,8 +170,8 @@ async function timeRedisRestart(context: BenchContext, fill: Fill, folder: strin
   }
 }
 
-function start(context: BenchContext, { nodes }: Fill, folder: string): Promise<RunningQuorate> {
-  return (nodes === 1 ? startSingle : startCluster)(context, folder, SHARDS);
+function start(context: BenchContext, { nodes }: Fill, directory: string): Promise<RunningQuorate> {
+  return (nodes === 1 ? startSingle : startCluster)(context, directory, SHARDS);
 }
 
 async function writeAllKeys(

@@ -23,12 +23,12 @@ const FLUSH = /Level-0 table #\d+: (\d+) bytes/;
 
 /**
  * The prefix for a node's command line. It preserves the node's process id, and writes one trace file per thread to
- * `folder`.
+ * `directory`.
  */
-export function traceCommand(folder: string): string[] {
+export function traceCommand(directory: string): string[] {
   // prettier-ignore
   return ['strace', '-D', '-ff', '--seccomp-bpf', '-qq', '-y', '-s', '100', '-e', 'verbose=none', '-e', 'signal=none',
-    '-e', 'trace=write,writev,pwrite64,pwritev,pwritev2', '-o', path.join(folder, 'thread')];
+    '-e', 'trace=write,writev,pwrite64,pwritev,pwritev2', '-o', path.join(directory, 'thread')];
 }
 
 export class WriteCounts {
@@ -42,8 +42,8 @@ export class WriteCounts {
   };
   private flushedBytes = 0;
 
-  /** Only files below `folder` count. */
-  constructor(private readonly folder: string) {}
+  /** Only files below `directory` count. */
+  constructor(private readonly directory: string) {}
 
   /** Everything that the log writes, except for the first allocation of the journal. */
   get logBytes(): number {
@@ -62,15 +62,15 @@ export class WriteCounts {
 
   addLine(line: string): void {
     const [, file = '', text = '', written] = CALL.exec(line) ?? [];
-    if (!file.startsWith(`${this.folder}/`)) return;
-    const name = file.slice(this.folder.length).replace(/ \(deleted\)$/, '');
+    if (!file.startsWith(`${this.directory}/`)) return;
+    const name = file.slice(this.directory.length).replace(/ \(deleted\)$/, '');
     this.bytes[KINDS.find(([, pattern]) => pattern.test(name))?.[0] ?? 'otherFiles'] += Number(written);
     if (/\/log\/[^/]+\/LOG$/.test(name)) this.flushedBytes += Number(FLUSH.exec(text)?.[1] ?? 0);
   }
 
-  async addTraces(traceFolder: string): Promise<void> {
-    for (const name of readdirSync(traceFolder)) {
-      const input = createReadStream(path.join(traceFolder, name), 'latin1');
+  async addTraces(traceDirectory: string): Promise<void> {
+    for (const name of readdirSync(traceDirectory)) {
+      const input = createReadStream(path.join(traceDirectory, name), 'latin1');
       for await (const line of createInterface({ input })) this.addLine(line);
     }
   }

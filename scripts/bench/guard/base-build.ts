@@ -1,4 +1,4 @@
-/** Builds another commit in a temporary folder. The checkout and its repository are not changed. */
+/** Builds another commit in a temporary directory. The checkout and its repository are not changed. */
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
@@ -24,15 +24,15 @@ export async function buildCommit(
     throw new UsageError(`--base: commit "${commit}" was not found in this repository`);
   });
   print(`building the base, ${await run(root, 'git', 'log', '-1', '--format=%h of %as', hash)}`);
-  const folder = path.join(scratch, 'base');
+  const directory = path.join(scratch, 'base');
   const archive = path.join(scratch, 'base.tar');
-  mkdirSync(folder);
+  mkdirSync(directory);
   await run(root, 'git', 'archive', '--output', archive, hash);
-  await run(folder, 'tar', '-xf', archive);
+  await run(directory, 'tar', '-xf', archive);
   const lockOf = (checkout: string): string => readFileSync(path.join(checkout, 'package-lock.json'), 'utf8');
-  if (lockOf(folder) === lockOf(root))
-    symlinkSync(path.join(root, 'node_modules'), path.join(folder, 'node_modules'));
-  else await run(folder, 'npm', 'ci', '--no-audit', '--no-fund');
-  await run(folder, 'npm', 'run', 'build');
-  return path.join(folder, 'dist', 'bin', 'quorate.js');
+  if (lockOf(directory) === lockOf(root))
+    symlinkSync(path.join(root, 'node_modules'), path.join(directory, 'node_modules'));
+  else await run(directory, 'npm', 'ci', '--no-audit', '--no-fund');
+  await run(directory, 'npm', 'run', 'build');
+  return path.join(directory, 'dist', 'bin', 'quorate.js');
 }

@@ -16,15 +16,25 @@ const BATCH_KEYS = 1000;
 const SETTLE_MS = 5000;
 
 /** The overhead per key in bytes on a single node with 16 shards, including its log and buffers. */
-export async function measureNode(context: BenchContext, folder: string, keys: number): Promise<number> {
-  const node = await startSingle(context, folder, 16);
+export async function measureNode(context: BenchContext, directory: string, keys: number): Promise<number> {
+  const node = await startSingle(context, directory, 16);
   return measure(node.forwardPorts[0] as number, node.pids[0] as number, keys).finally(() => node.stop());
 }
 
-export async function measureRedis(context: BenchContext, folder: string, keys: number): Promise<number> {
+export async function measureRedis(context: BenchContext, directory: string, keys: number): Promise<number> {
   const [port = 0] = await freePorts(1);
-  const args = ['redis-server', '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', ''];
-  const child = context.children.start('redis-server', args, path.join(folder, 'redis.log'), folder);
+  const args = [
+    'redis-server',
+    '--port',
+    String(port),
+    '--bind',
+    '127.0.0.1',
+    '--dir',
+    directory,
+    '--save',
+    '',
+  ];
+  const child = context.children.start('redis-server', args, path.join(directory, 'redis.log'), directory);
   await until(() => isListening(port), 'redis-server is listening', 20_000);
   return measure(port, child.pid, keys).finally(() => child.stop());
 }

@@ -26,10 +26,10 @@ export interface Conditions {
 const FSYNC_COUNT = 200;
 const FSYNC_BYTES = 4096;
 
-/** `folder` is on the disk that the servers will write to. */
-export function readConditions(folder: string, root: string): Conditions {
+/** `directory` is on the disk that the servers will write to. */
+export function readConditions(directory: string, root: string): Conditions {
   const loadBefore = os.loadavg()[0] ?? 0;
-  const fsyncs = probeFsyncMs(path.join(folder, 'fsync-probe'));
+  const fsyncs = probeFsyncMs(path.join(directory, 'fsync-probe'));
   return {
     date: new Date().toISOString(),
     cpu: os.cpus()[0]?.model ?? 'unknown',

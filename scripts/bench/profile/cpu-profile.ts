@@ -104,7 +104,7 @@ function splitKey(key: string): { name: string; module: string } {
 }
 
 /**
- * Returns a folder such as `src/group` for our code, the package name for dependencies, a name such as `node:net` for
+ * Returns a directory such as `src/group` for our code, the package name for dependencies, a name such as `node:net` for
  * Node.js modules, and `native` or `v8` for code without a file.
  */
 export function moduleOf(functionName: string, url: string): string {

@@ -39,12 +39,18 @@ export async function runProfile(
   rows: readonly Row[],
   print: (line: string) => void,
 ): Promise<boolean> {
-  const profilesFolder = path.join(context.scratch, 'profiles');
-  const folder = path.join(context.scratch, 'profiled');
-  mkdirSync(profilesFolder, { recursive: true });
-  mkdirSync(folder, { recursive: true });
-  const nodeArgs = ['--cpu-prof', '--cpu-prof-dir', profilesFolder, '--cpu-prof-interval', `${SAMPLING_US}`];
-  const cluster = await startCluster({ ...context, nodeArgs }, folder);
+  const profilesDirectory = path.join(context.scratch, 'profiles');
+  const directory = path.join(context.scratch, 'profiled');
+  mkdirSync(profilesDirectory, { recursive: true });
+  mkdirSync(directory, { recursive: true });
+  const nodeArgs = [
+    '--cpu-prof',
+    '--cpu-prof-dir',
+    profilesDirectory,
+    '--cpu-prof-interval',
+    `${SAMPLING_US}`,
+  ];
+  const cluster = await startCluster({ ...context, nodeArgs }, directory);
   const round: Round = { context, number: 0, results: new Results(), print, hasTime: () => true };
   const windows: { name: string; from: Reading; to: Reading }[] = [];
   try {
@@ -59,9 +65,9 @@ export async function runProfile(
   } finally {
     await cluster.stop(); // a node writes its profile on graceful shutdown
   }
-  const profiles = readdirSync(profilesFolder)
+  const profiles = readdirSync(profilesDirectory)
     .filter((name) => name.endsWith('.cpuprofile'))
-    .map((name) => JSON.parse(readFileSync(path.join(profilesFolder, name), 'utf8')) as CpuProfile);
+    .map((name) => JSON.parse(readFileSync(path.join(profilesDirectory, name), 'utf8')) as CpuProfile);
   if (profiles.length !== cluster.pids.length) {
     print(`only ${profiles.length} of ${cluster.pids.length} nodes wrote a profile`);
     return false;

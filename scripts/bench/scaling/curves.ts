@@ -1,5 +1,5 @@
 /** Measures the cost of a SET and a GET as one parameter grows: the key count, the shard count, or the value size. */
-import { inFolder, loopbackAddresses, print, type BenchContext } from '../bench-context.js';
+import { inDirectory, loopbackAddresses, print, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
@@ -8,7 +8,7 @@ import { perOperationUs, whole } from '../results/report.js';
 import type { Row } from '../results/rows.js';
 import type { Sample } from '../results/samples.js';
 import { startCluster, startSingle, type RunningQuorate } from '../systems/quorate.js';
-import { costText, sizeText, type Axis, type Point } from './picture.js';
+import { costText, sizeText, type Axis, type Point } from './plot.js';
 
 const KIB = 1024;
 export const SIZES: Readonly<Record<Axis, readonly number[]>> = {
@@ -41,7 +41,7 @@ export function measureCurve(context: BenchContext, axis: Axis, sizes: readonly 
 function measureKeys(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
   return withNodes(
     context,
-    (folder) => startSingle(context, folder, 16),
+    (directory) => startSingle(context, directory, 16),
     async (node) => {
       const points: Point[] = [];
       for (const keys of sizes) {
@@ -58,7 +58,7 @@ async function measureShards(context: BenchContext, sizes: readonly number[]): P
   for (const shards of sizes) {
     await withNodes(
       context,
-      (folder) => startCluster(context, folder, shards),
+      (directory) => startCluster(context, directory, shards),
       async (cluster) => {
         await fill(cluster, 0, USUAL.keys, USUAL.valueBytes);
         points.push(await measurePoint(context, cluster, 'shards', shards, USUAL));
@@ -71,7 +71,7 @@ async function measureShards(context: BenchContext, sizes: readonly number[]): P
 function measureValues(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
   return withNodes(
     context,
-    (folder) => startCluster(context, folder),
+    (directory) => startCluster(context, directory),
     async (cluster) => {
       const points: Point[] = [];
       for (const valueBytes of sizes) {
@@ -91,11 +91,11 @@ function measureValues(context: BenchContext, sizes: readonly number[]): Promise
 /** Starts the nodes, warms them up, and stops them after `use`. */
 function withNodes<T>(
   context: BenchContext,
-  start: (folder: string) => Promise<RunningQuorate>,
+  start: (directory: string) => Promise<RunningQuorate>,
   use: (nodes: RunningQuorate) => Promise<T>,
 ): Promise<T> {
-  return inFolder(context, async (folder) => {
-    const nodes = await start(folder);
+  return inDirectory(context, async (directory) => {
+    const nodes = await start(directory);
     try {
       await warmUp(context, nodes);
       return await use(nodes);

@@ -1,7 +1,7 @@
 /** `npm run bench -- fill`: what it costs to write millions of keys, and to restart with them. */
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
+import { inDirectory, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { countWrites, measureMemory, measureStalls, timeFill, type Fill } from '../fill/parts.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
 import { saveFigures } from '../results/docs-table.js';
@@ -37,7 +37,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   let isMissed = false;
   for (const part of parts) {
     print(`\n${part}: ${fill.keys} keys, values of ${fill.valueBytes} bytes, nodes: ${fill.nodes}`);
-    const figures = await inFolder(context, (folder) => PARTS[part](context, fill, folder));
+    const figures = await inDirectory(context, (directory) => PARTS[part](context, fill, directory));
     if (docs) saveFigures(context.root, `fill --only ${part}`, conditions, figures);
     if (part === 'counts') isMissed = checkMeasuredTargets(figures).some(({ state }) => state === 'missed');
     all = { ...all, ...figures };

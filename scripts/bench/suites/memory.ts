@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
+import { inDirectory, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { longInAll } from '../memory/cases.js';
 import type { Case, MemoryFigures, SpeedFigures, StepFigures, StepRun } from '../memory/cases.js';
 import { measureNode, measureRedis } from '../memory/servers.js';
@@ -96,12 +96,12 @@ async function memoryRow(
 }
 
 async function serverRows(context: BenchContext, keys: number): Promise<number> {
-  const node = await inFolder(context, (folder) =>
-    measureNode({ ...context, hasMoved: false }, folder, keys),
+  const node = await inDirectory(context, (directory) =>
+    measureNode({ ...context, hasMoved: false }, directory, keys),
   );
   print(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
   if (hasTool('redis-server')) {
-    const redis = await inFolder(context, (folder) => measureRedis(context, folder, keys));
+    const redis = await inDirectory(context, (directory) => measureRedis(context, directory, keys));
     print(`  ${'redis-server'.padEnd(24)} fresh ${redis.toFixed(1)}`);
   } else print('  redis-server: not installed, not measured');
   return node;

@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util';
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
 import { measureCurve, SIZES } from '../scaling/curves.js';
-import { AXES, drawScaling, type Axis, type Scaling } from '../scaling/picture.js';
+import { AXES, drawScaling, type Axis, type Scaling } from '../scaling/plot.js';
 
 export const HELP = `npm run bench -- scaling [options]
 
@@ -30,20 +30,20 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   });
   const axes = values.only.split(',').map(axisNamed);
   const options = { ...defaults.options, seconds: numberOption('seconds', values.seconds, 0.1, 600) };
-  const folder = path.join(defaults.root, values.docs ? 'docs/benchmarks' : 'data');
-  const [figures, picture] = [path.join(folder, 'scaling.json'), path.join(folder, 'scaling.svg')];
+  const directory = path.join(defaults.root, values.docs ? 'docs/benchmarks' : 'data');
+  const [figures, plotFile] = [path.join(directory, 'scaling.json'), path.join(directory, 'scaling.svg')];
   const scaling = existsSync(figures) ? (JSON.parse(readFileSync(figures, 'utf8')) as Scaling) : {};
   const machine = readConditions(defaults.scratch, defaults.root);
   print(`${describeConditions(machine)}\n`);
   const { date, commit, cores, cpu, node, loadBefore } = machine;
   const conditions = `${date.slice(0, 10)}, commit ${commit}, ${cores} cores (${cpu}), Node.js ${node}, load average before ${loadBefore.toFixed(1)}`;
-  mkdirSync(folder, { recursive: true });
+  mkdirSync(directory, { recursive: true });
   for (const axis of axes) {
     scaling[axis] = { conditions, points: await measureCurve({ ...defaults, options }, axis, SIZES[axis]) };
     writeFileSync(figures, `${JSON.stringify(scaling, null, 2)}\n`);
-    writeFileSync(picture, drawScaling(scaling));
+    writeFileSync(plotFile, drawScaling(scaling));
   }
-  print(`\nWrote ${path.relative(process.cwd(), picture)} after ${Math.round(performance.now() / 1000)} s.`);
+  print(`\nWrote ${path.relative(process.cwd(), plotFile)} after ${Math.round(performance.now() / 1000)} s.`);
   return 0;
 }
 

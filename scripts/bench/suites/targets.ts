@@ -87,14 +87,14 @@ async function measureAll(context: BenchContext, rows: readonly Row[]): Promise<
 }
 
 async function start(context: BenchContext, turn: Turn): Promise<System> {
-  const folder = path.join(context.scratch, turn);
-  mkdirSync(folder);
+  const directory = path.join(context.scratch, turn);
+  mkdirSync(directory);
   if (turn === 'floor') {
-    const floor = await startFloor(context, folder);
+    const floor = await startFloor(context, directory);
     return { ...floor, measure: (round, row) => measurePlainRow(round, row, floor.port, floor.pids) };
   }
   const shards = turn === 'oneshard' ? 1 : 16;
-  const nodes = await (turn === 'single' ? startSingle : startCluster)(context, folder, shards);
+  const nodes = await (turn === 'single' ? startSingle : startCluster)(context, directory, shards);
   const port = nodes.forwardPorts[0] as number;
   return {
     ...nodes,

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
 
-import { inFolder, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
+import { inDirectory, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import type { Command, LongRequest } from '../load/long-requests.js';
 import { measureLong, send } from '../load/measure-long.js';
 import { residentBytesOf } from '../memory/servers.js';
@@ -78,8 +78,8 @@ const SHAPES = [
 ];
 
 async function compareRates(context: BenchContext, rounds: number): Promise<void> {
-  await inFolder(context, async (folder) => {
-    const redis = await startRedis(context, folder);
+  await inDirectory(context, async (directory) => {
+    const redis = await startRedis(context, directory);
     await withCluster(
       context,
       async ({ forwardPorts }) => {
@@ -170,13 +170,18 @@ async function compareMemory(context: BenchContext): Promise<void> {
     ];
     const ours =
       Number((await context.children.run(type, line, RUN_MS_MAX, context.root)).out) / MEMORY_ELEMENTS;
-    const theirs = (await inFolder(context, (folder) => redisBytes(context, folder, args))) / MEMORY_ELEMENTS;
+    const theirs =
+      (await inDirectory(context, (directory) => redisBytes(context, directory, args))) / MEMORY_ELEMENTS;
     print(`| ${type} | ${ours.toFixed(1)} | ${theirs.toFixed(1)} | ${(ours / theirs).toFixed(2)} |`);
   }
 }
 
-async function redisBytes(context: BenchContext, folder: string, args: readonly string[]): Promise<number> {
-  const redis = await startRedis(context, folder, ['--appendonly', 'no']);
+async function redisBytes(
+  context: BenchContext,
+  directory: string,
+  args: readonly string[],
+): Promise<number> {
+  const redis = await startRedis(context, directory, ['--appendonly', 'no']);
   const client = new Redis(redis.port, '127.0.0.1');
   await client.ping();
   const before = residentBytesOf(redis.pids[0] as number);

@@ -12,7 +12,7 @@ import type {
   ManageResponse,
 } from '../../../src/ports/index.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
-import { inFolder, type BenchContext } from '../bench-context.js';
+import { inDirectory, type BenchContext } from '../bench-context.js';
 import { until, type Child, type Children } from '../processes/children.js';
 import type { CounterClient } from '../load/checked-load.js';
 
@@ -57,8 +57,8 @@ export class ChangingCluster {
     use: (cluster: ChangingCluster) => Promise<T>,
     { shards = SHARDS, flags = [] }: { shards?: number; flags?: readonly string[] } = {},
   ): Promise<T> {
-    return inFolder(context, async (folder) => {
-      const cluster = new ChangingCluster(context.children, folder, flags);
+    return inDirectory(context, async (directory) => {
+      const cluster = new ChangingCluster(context.children, directory, flags);
       try {
         await cluster.create(shards);
         return await use(cluster);
@@ -181,8 +181,8 @@ export class ChangingCluster {
     const endMs = performance.now() + STEP_MS_MAX;
     while (performance.now() < endMs) {
       const cluster = await this.describeCluster();
-      const isCalm = cluster.plans.every(({ state }) => state === 'done' || state === 'aborted');
-      if (isCalm && isRight(cluster)) return cluster;
+      const isIdle = cluster.plans.every(({ state }) => state === 'done' || state === 'aborted');
+      if (isIdle && isRight(cluster)) return cluster;
       await sleep(POLL_MS);
     }
     throw new Error(

@@ -41,7 +41,7 @@ export async function buildEtcdLoad(
   }
 }
 
-export async function startEtcd(context: BenchContext, folder: string): Promise<RunningEtcd> {
+export async function startEtcd(context: BenchContext, directory: string): Promise<RunningEtcd> {
   const ports = await freePorts(2 * MEMBERS);
   const names = Array.from({ length: MEMBERS }, (_, i) => `n${i + 1}`);
   const clientUrl = (i: number): string => `http://127.0.0.1:${ports[i]}`;
@@ -51,13 +51,13 @@ export async function startEtcd(context: BenchContext, folder: string): Promise<
     context.children.start(
       `etcd ${name}`,
       // prettier-ignore
-      ['etcd', '--name', name, '--data-dir', path.join(folder, name),
+      ['etcd', '--name', name, '--data-dir', path.join(directory, name),
         '--listen-peer-urls', peerUrl(i), '--initial-advertise-peer-urls', peerUrl(i),
         '--listen-client-urls', clientUrl(i), '--advertise-client-urls', clientUrl(i),
         '--initial-cluster', cluster, '--initial-cluster-state', 'new',
         '--quota-backend-bytes', '4294967296'],
-      path.join(folder, `${name}.log`),
-      folder,
+      path.join(directory, `${name}.log`),
+      directory,
     ),
   );
   for (let i = 0; i < MEMBERS; i++) {

@@ -12,7 +12,7 @@ const START_MS_MAX = 60_000;
 
 export async function startFloor(
   { root, children }: Pick<BenchContext, 'root' | 'children'>,
-  folder: string,
+  directory: string,
 ): Promise<RunningRespServer> {
   const ports = await freePorts(2 * NODES);
   const program = path.join(root, 'scripts', 'bench', 'systems', 'floor-node.mjs');
@@ -20,9 +20,9 @@ export async function startFloor(
   for (let i = 0; i < NODES; i++) {
     const port = ports[i] as number;
     const peerPorts = ports.slice(NODES, NODES + i + 1).reverse();
-    const args = [path.join(folder, `journal-${i}`), port, ...peerPorts].map(String);
-    const logFile = path.join(folder, `floor-${i}.log`);
-    nodes.push(children.start(`floor ${i}`, [process.execPath, program, ...args], logFile, folder));
+    const args = [path.join(directory, `journal-${i}`), port, ...peerPorts].map(String);
+    const logFile = path.join(directory, `floor-${i}.log`);
+    nodes.push(children.start(`floor ${i}`, [process.execPath, program, ...args], logFile, directory));
     await until(() => isListening(port), 'the floor is listening', START_MS_MAX);
   }
   return {

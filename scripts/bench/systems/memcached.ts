@@ -20,7 +20,7 @@ const ITEM_BYTES = 256;
 /** Starts memcached and writes all of the benchmark's keys. It gets enough memory to avoid evictions. */
 export async function startMemcached(
   context: BenchContext,
-  folder: string,
+  directory: string,
 ): Promise<RunningSystem & { readonly address: string }> {
   const { keys, valueBytes } = context.options;
   const [port = 0] = await freePorts(1);
@@ -31,8 +31,8 @@ export async function startMemcached(
   const child = context.children.start(
     'memcached',
     args.map(String),
-    path.join(folder, 'server.log'),
-    folder,
+    path.join(directory, 'server.log'),
+    directory,
   );
   const address = `127.0.0.1:${port}`;
   try {

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
-import { inFolder, type BenchContext, type RunningSystem } from '../bench-context.js';
+import { inDirectory, type BenchContext, type RunningSystem } from '../bench-context.js';
 import { until, type Child } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
@@ -41,11 +41,11 @@ export function hasMovedListeners(program: string): boolean {
 
 export async function startCluster(
   context: BenchContext,
-  folder: string,
+  directory: string,
   shards = 16,
   more: MoreFlags = [],
 ): Promise<RunningQuorate> {
-  const nodes = await startNodes(context, folder, 3, (i, grpc) => [
+  const nodes = await startNodes(context, directory, 3, (i, grpc) => [
     ...(typeof more === 'function' ? more(i) : more),
     '--join',
     grpc
@@ -59,10 +59,10 @@ export async function startCluster(
     'quorate init',
     [process.execPath, context.program, ...init],
     START_MS_MAX,
-    folder,
+    directory,
   );
   await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
-  await disableAutoSplit(context, nodes, folder);
+  await disableAutoSplit(context, nodes, directory);
   await untilLeadersAreStable(nodes);
   return nodes;
 }
@@ -74,38 +74,47 @@ export function withCluster<T>(
   shards = 16,
   more: MoreFlags = [],
 ): Promise<T> {
-  return inFolder(context, async (folder) => {
-    const cluster = await startCluster(context, folder, shards, more);
+  return inDirectory(context, async (directory) => {
+    const cluster = await startCluster(context, directory, shards, more);
     return use(cluster).finally(() => cluster.stop());
   });
 }
 
 export async function startSingle(
   context: BenchContext,
-  folder: string,
+  directory: string,
   shards: number,
   more: readonly string[] = [],
 ): Promise<RunningQuorate> {
-  const nodes = await startNodes(context, folder, 1, () => ['--single', '--shards', String(shards), ...more]);
+  const nodes = await startNodes(context, directory, 1, () => [
+    '--single',
+    '--shards',
+    String(shards),
+    ...more,
+  ]);
   await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
-  await disableAutoSplit(context, nodes, folder);
+  await disableAutoSplit(context, nodes, directory);
   return nodes;
 }
 
 /** Disables automatic splits, so that the shard count stays as the benchmark requested. */
-async function disableAutoSplit(context: BenchContext, nodes: RunningQuorate, folder: string): Promise<void> {
+async function disableAutoSplit(
+  context: BenchContext,
+  nodes: RunningQuorate,
+  directory: string,
+): Promise<void> {
   const args = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
   await context.children.run(
     'quorate config',
     [process.execPath, context.program, ...args],
     START_MS_MAX,
-    folder,
+    directory,
   );
 }
 
 async function startNodes(
   context: BenchContext,
-  folder: string,
+  directory: string,
   count: number,
   more: (i: number, grpcPorts: readonly number[]) => string[],
 ): Promise<RunningQuorate> {
@@ -119,7 +128,7 @@ async function startNodes(
       'server',
       '--watch-parent',
       '--data',
-      path.join(folder, `n${i + 1}`),
+      path.join(directory, `n${i + 1}`),
       '--log-level',
       'warn',
     ];
@@ -142,7 +151,7 @@ async function startNodes(
       context.program,
       ...args,
     ];
-    return context.children.start(`node ${i + 1}`, command, path.join(folder, `n${i + 1}.log`), folder);
+    return context.children.start(`node ${i + 1}`, command, path.join(directory, `n${i + 1}.log`), directory);
   };
   const children = grpcPorts.map((_, i) => start(i));
   const pids = children.map((child) => child.pid);

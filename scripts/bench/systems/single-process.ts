@@ -15,14 +15,14 @@ const START_MS_MAX = 20_000;
 /** AOF rewrites are disabled, because the forked process would compete for CPU at random times. */
 export async function startRedis(
   context: BenchContext,
-  folder: string,
+  directory: string,
   more: readonly string[] = [],
 ): Promise<RunningRespServer> {
   const [port = 0] = await freePorts(1);
   // prettier-ignore
-  const args = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
+  const args = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', '',
     '--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0', ...more];
-  const child = context.children.start('redis-server', args, path.join(folder, 'server.log'), folder);
+  const child = context.children.start('redis-server', args, path.join(directory, 'server.log'), directory);
   await until(() => isListening(port), 'redis-server is listening', START_MS_MAX);
   return { port, pids: [child.pid], stop: () => child.stop() };
 }

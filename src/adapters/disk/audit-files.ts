@@ -7,7 +7,7 @@ import path from 'node:path';
 import type { AuditFiles, AuditLine } from '../../ports/index.js';
 
 export interface AuditFileOptions {
-  readonly folder: string;
+  readonly directory: string;
   readonly fileBytesMax: number;
   /** The number of rotated files to keep for each audit log. */
   readonly filesKept: number;
@@ -19,7 +19,7 @@ export function createAuditFiles(options: AuditFileOptions): AuditFiles {
   return {
     append(name, lines, done) {
       const text = (torn.delete(name) ? '\n' : '') + lines.map(format).join('');
-      append(path.join(options.folder, `${name}.jsonl`), text, name === 'admin', options).then(
+      append(path.join(options.directory, `${name}.jsonl`), text, name === 'admin', options).then(
         () => done(null),
         (error: Error) => {
           torn.add(name);
@@ -42,7 +42,7 @@ async function append(
 ): Promise<void> {
   const size = (await stat(file).catch(ignoring('ENOENT')))?.size ?? 0;
   // Not recursive, so that a deleted data directory isn't recreated.
-  if (size === 0) await mkdir(options.folder, { mode: 0o700 }).catch(ignoring('EEXIST'));
+  if (size === 0) await mkdir(options.directory, { mode: 0o700 }).catch(ignoring('EEXIST'));
   else if (size + Buffer.byteLength(text) > options.fileBytesMax) await rotate(file, options.filesKept);
   const handle = await open(file, 'a', 0o600);
   try {

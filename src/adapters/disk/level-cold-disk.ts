@@ -26,7 +26,7 @@ const OPTIONS = {
 
 /** Returns a function that opens disks with at most this many open files. */
 export function levelColdDisks(maxOpenFiles: number): OpenColdDisk {
-  return (folder) => new LevelColdDisk(folder, Math.floor(maxOpenFiles));
+  return (directory) => new LevelColdDisk(directory, Math.floor(maxOpenFiles));
 }
 
 class LevelColdDisk implements ColdDisk {
@@ -35,10 +35,10 @@ class LevelColdDisk implements ColdDisk {
   private level: Level | null = null;
 
   constructor(
-    private readonly folder: string,
+    private readonly directory: string,
     private readonly maxOpenFiles: number,
   ) {
-    this.erased = rm(folder, { recursive: true, force: true });
+    this.erased = rm(directory, { recursive: true, force: true });
     // Ignore the error here, because the first write reports it. A node without a cold tier doesn't need the directory.
     this.erased.catch(() => undefined);
   }
@@ -74,8 +74,8 @@ class LevelColdDisk implements ColdDisk {
 
   private async open(): Promise<Level> {
     await this.erased;
-    await mkdir(this.folder, { recursive: true, mode: 0o700 });
-    const level: Level = new ClassicLevel(this.folder, { ...OPTIONS, maxOpenFiles: this.maxOpenFiles });
+    await mkdir(this.directory, { recursive: true, mode: 0o700 });
+    const level: Level = new ClassicLevel(this.directory, { ...OPTIONS, maxOpenFiles: this.maxOpenFiles });
     await level.open();
     return (this.level = level);
   }

@@ -25,7 +25,7 @@ export function createMemoryStorage(): {
 } {
   const stores = new Map<string, MemoryStore>();
   return {
-    files: new MemoryFiles((folder) => stores.delete(folder)),
+    files: new MemoryFiles((directory) => stores.delete(directory)),
     openStore: memoryStores(stores),
     logSizes: { journalBytes: 1024 * 1024, sectorBytes: 64, generationBytes: 4 * 1024 * 1024 },
     openColdDisk: createMemoryColdDisk,
@@ -202,9 +202,9 @@ const SPACE_BYTES = 2 ** 50;
 export class MemoryFiles implements Files {
   private readonly files = new Map<string, MemoryFile>();
   /** The names in each directory. */
-  private readonly folders = new Map<string, Set<string>>();
+  private readonly directories = new Map<string, Set<string>>();
 
-  constructor(private readonly onFolderRemoved: (folder: string) => void = () => undefined) {}
+  constructor(private readonly onDirectoryRemoved: (directory: string) => void = () => undefined) {}
 
   open(...[path, mode, done]: Parameters<Files['open']>): void {
     const known = mode === 'create' || mode === 'private' ? undefined : this.files.get(posix.normalize(path));
@@ -223,12 +223,12 @@ export class MemoryFiles implements Files {
     setImmediate(done, '');
   }
 
-  list(folder: string, done: (error: Error | null, names: string[]) => void): void {
-    setImmediate(done, null, [...(this.folders.get(posix.join(folder, '.')) ?? [])].sort());
+  list(directory: string, done: (error: Error | null, names: string[]) => void): void {
+    setImmediate(done, null, [...(this.directories.get(posix.join(directory, '.')) ?? [])].sort());
   }
 
-  makeFolder(folder: string, done: Done): void {
-    this.namesIn(posix.join(folder, '.'));
+  makeDirectory(directory: string, done: Done): void {
+    this.namesIn(posix.join(directory, '.'));
     setImmediate(done, null);
   }
 
@@ -240,20 +240,21 @@ export class MemoryFiles implements Files {
 
   remove(path: string, done: Done): void {
     const normal = posix.normalize(path);
-    if (this.files.delete(normal)) this.folders.get(posix.dirname(normal))?.delete(posix.basename(normal));
+    if (this.files.delete(normal))
+      this.directories.get(posix.dirname(normal))?.delete(posix.basename(normal));
     setImmediate(done, null);
   }
 
-  removeFolder(folder: string, done: Done): void {
-    const normal = posix.join(folder, '.');
-    for (const paths of [this.files, this.folders])
+  removeDirectory(directory: string, done: Done): void {
+    const normal = posix.join(directory, '.');
+    for (const paths of [this.files, this.directories])
       for (const path of paths.keys()) if (`${path}/`.startsWith(`${normal}/`)) paths.delete(path);
-    this.folders.get(posix.dirname(normal))?.delete(posix.basename(normal));
-    this.onFolderRemoved(folder);
+    this.directories.get(posix.dirname(normal))?.delete(posix.basename(normal));
+    this.onDirectoryRemoved(directory);
     setImmediate(done, null);
   }
 
-  syncFolder(_folder: string, done: Done): void {
+  syncDirectory(_directory: string, done: Done): void {
     setImmediate(done, null);
   }
 
@@ -262,12 +263,12 @@ export class MemoryFiles implements Files {
   }
 
   /** Returns the set of names in a directory. Creates the directory and its parents if they don't exist. */
-  private namesIn(folder: string): Set<string> {
-    let names = this.folders.get(folder);
+  private namesIn(directory: string): Set<string> {
+    let names = this.directories.get(directory);
     if (names === undefined) {
-      this.folders.set(folder, (names = new Set()));
-      const parent = posix.dirname(folder);
-      if (parent !== folder) this.namesIn(parent).add(posix.basename(folder));
+      this.directories.set(directory, (names = new Set()));
+      const parent = posix.dirname(directory);
+      if (parent !== directory) this.namesIn(parent).add(posix.basename(directory));
     }
     return names;
   }
@@ -275,7 +276,7 @@ export class MemoryFiles implements Files {
   /** Stores the file under this path. Returns false if the directory doesn't exist. */
   private link(path: string, file: MemoryFile): boolean {
     const normal = posix.normalize(path);
-    const names = this.folders.get(posix.dirname(normal))?.add(posix.basename(normal));
+    const names = this.directories.get(posix.dirname(normal))?.add(posix.basename(normal));
     if (names !== undefined) this.files.set(normal, file);
     return names !== undefined;
   }

@@ -14,7 +14,7 @@ import {
   REMOVE_RECURSIVELY,
   retryWhileInUse,
   SYNCED_WRITES_FLAG,
-  syncFolder,
+  syncDirectory,
 } from '../platform/index.js';
 
 const FLAGS = {
@@ -44,16 +44,16 @@ export const nodeFiles: Files = {
 
   readBootId,
 
-  list(folder, done) {
-    fs.readdir(folder, (error, names) => {
+  list(directory, done) {
+    fs.readdir(directory, (error, names) => {
       if (error?.code === 'ENOENT') done(null, []);
       else if (error) done(error, []);
       else done(null, names.filter((name) => !isSystemFile(name)).sort());
     });
   },
 
-  makeFolder(folder, done) {
-    fs.mkdir(folder, { recursive: true, mode: 0o700 }, (error) => done(error));
+  makeDirectory(directory, done) {
+    fs.mkdir(directory, { recursive: true, mode: 0o700 }, (error) => done(error));
   },
 
   rename(from, to, done) {
@@ -67,10 +67,10 @@ export const nodeFiles: Files = {
     );
   },
 
-  removeFolder(folder, done) {
+  removeDirectory(directory, done) {
     // `fs.rm` alone would delete all files concurrently. That fills the thread pool and delays journal writes.
-    fs.readdir(folder, (listError, names) => {
-      const left = [folder, ...(listError ? [] : names.map((name) => path.join(folder, name)))];
+    fs.readdir(directory, (listError, names) => {
+      const left = [directory, ...(listError ? [] : names.map((name) => path.join(directory, name)))];
       const removeNext: Done = (error) => {
         const next = left.pop();
         if (error || next === undefined) done(error);
@@ -80,7 +80,7 @@ export const nodeFiles: Files = {
     });
   },
 
-  syncFolder,
+  syncDirectory,
 
   space(path, done) {
     fs.statfs(path, (error, facts) => {
@@ -148,29 +148,31 @@ class SyncingFile extends NodeFile {
 /** The process that is denied access. Tests pass a fake one. */
 export interface Caller {
   readonly uid: number;
-  readonly mayUse: (file: string, isFolder: boolean) => boolean;
+  readonly mayUse: (file: string, isDirectory: boolean) => boolean;
 }
 
 /** Describes a file in the directory that the process can't access, or returns null if it can access all of them. */
-export function describeDenied(folder: string, caller: Caller = thisProcess()): string | null {
+export function describeDenied(directory: string, caller: Caller = thisProcess()): string | null {
   if (!HAS_FILE_OWNERS) return null;
-  const existing = nearestFolder(path.resolve(folder));
-  const denied = findDenied(existing, caller, existing === path.resolve(folder));
+  const existing = nearestDirectory(path.resolve(directory));
+  const denied = findDenied(existing, caller, existing === path.resolve(directory));
   if (denied === null) return null;
   const { uid } = statSync(denied);
   const user = nameOf(caller.uid);
   if (uid === caller.uid) {
-    return `${denied} belongs to this process's user, ${user}, but isn't readable and writable; run: chmod -R u+rwX ${folder}`;
+    return `${denied} belongs to this process's user, ${user}, but isn't readable and writable; run: chmod -R u+rwX ${directory}`;
   }
   const owners = `${denied} belongs to user ${nameOf(uid)}, but this process runs as user ${user}`;
-  return existing === path.resolve(folder)
-    ? `${owners}; run: chown -R ${user} ${folder}`
-    : `${owners}; run: mkdir -p ${folder} && chown -R ${user} ${folder}`;
+  return existing === path.resolve(directory)
+    ? `${owners}; run: chown -R ${user} ${directory}`
+    : `${owners}; run: mkdir -p ${directory} && chown -R ${user} ${directory}`;
 }
 
 /** The directory itself, or its nearest existing parent. */
-function nearestFolder(folder: string): string {
-  return existsSync(folder) || folder === path.dirname(folder) ? folder : nearestFolder(path.dirname(folder));
+function nearestDirectory(directory: string): string {
+  return existsSync(directory) || directory === path.dirname(directory)
+    ? directory
+    : nearestDirectory(path.dirname(directory));
 }
 
 /**
@@ -178,9 +180,9 @@ function nearestFolder(folder: string): string {
  * contents.
  */
 function findDenied(file: string, caller: Caller, isDeep: boolean): string | null {
-  const isFolder = statSync(file).isDirectory();
-  if (!caller.mayUse(file, isFolder)) return file;
-  if (!isFolder || !isDeep) return null;
+  const isDirectory = statSync(file).isDirectory();
+  if (!caller.mayUse(file, isDirectory)) return file;
+  if (!isDirectory || !isDeep) return null;
   for (const name of readdirSync(file).sort()) {
     if (isSystemFile(name)) continue; // `lost+found` belongs to root
     const found = findDenied(path.join(file, name), caller, true);
@@ -193,10 +195,10 @@ function thisProcess(): Caller {
   return { uid: process.geteuid?.() ?? userInfo().uid, mayUse };
 }
 
-function mayUse(file: string, isFolder: boolean): boolean {
+function mayUse(file: string, isDirectory: boolean): boolean {
   const { R_OK, W_OK, X_OK } = constants;
   try {
-    accessSync(file, isFolder ? R_OK | W_OK | X_OK : R_OK | W_OK);
+    accessSync(file, isDirectory ? R_OK | W_OK | X_OK : R_OK | W_OK);
     return true;
   } catch {
     return false;

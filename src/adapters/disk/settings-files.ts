@@ -6,7 +6,7 @@ import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, wr
 import path from 'node:path';
 
 import {
-  dataFolderOf,
+  dataDirectoryOf,
   hasStoredSettings,
   loadSettings,
   type LoadResult,
@@ -37,8 +37,8 @@ export function readSettings(request: SettingsRequest): LoadResult {
       return { ok: false, reason: 'usage', problems: [`--config: ${configPath} doesn't exist`] };
     }
     const given = { flags, environment, file, resolvePath: (...paths: string[]) => path.resolve(...paths) };
-    const folder = dataFolderOf(given);
-    const stored = hasStoredSettings(given) ? readStored(folder) : null;
+    const directory = dataDirectoryOf(given);
+    const stored = hasStoredSettings(given) ? readStored(directory) : null;
     if (typeof stored === 'string') return { ok: false, reason: 'refused', problems: [stored] };
     return loadSettings({ ...given, stored });
   } catch (error) {
@@ -47,9 +47,9 @@ export function readSettings(request: SettingsRequest): LoadResult {
 }
 
 /** Writes `settings.json` atomically. Called once the node has verified that it can use this data directory. */
-export function storeSettings(folder: string, text: string): void {
-  mkdirSync(folder, { recursive: true });
-  const file = path.join(folder, STORED_NAME);
+export function storeSettings(directory: string, text: string): void {
+  mkdirSync(directory, { recursive: true });
+  const file = path.join(directory, STORED_NAME);
   if (readText(file)?.text === text) return;
   const temporary = `${file}.tmp`;
   const descriptor = openSync(temporary, 'w');
@@ -63,11 +63,11 @@ export function storeSettings(folder: string, text: string): void {
 }
 
 /** Returns the stored settings, or a string that explains why this process can't read them. */
-function readStored(folder: string): SettingsText | string | null {
+function readStored(directory: string): SettingsText | string | null {
   try {
-    return readText(path.join(folder, STORED_NAME));
+    return readText(path.join(directory, STORED_NAME));
   } catch (error) {
-    const denied = describeDenied(folder);
+    const denied = describeDenied(directory);
     if (denied === null) throw error;
     return denied;
   }

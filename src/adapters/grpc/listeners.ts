@@ -113,11 +113,11 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
           connectionsMax: limits.grpcConnectionsMax,
           prefaceMs: PREFACE_MS,
           loginMs: LOGIN_MS,
-          lacksLogin: handlers.lacksLogin,
+          needsLogin: handlers.needsLogin,
           metrics,
           admit,
           protect: protect ?? null,
-          serve: (socket, caller) => server.serve(socket, caller, !handlers.lacksLogin(caller)),
+          serve: (socket, caller) => server.serve(socket, caller, !handlers.needsLogin(caller)),
         },
         (error, bound) => {
           if (error !== null) health.end();
@@ -250,7 +250,7 @@ interface Options {
   readonly admit: Admit;
   readonly prefaceMs: number;
   readonly loginMs: number;
-  readonly lacksLogin: (caller: Caller) => boolean;
+  readonly needsLogin: (caller: Caller) => boolean;
   /** Undefined or null for plaintext. */
   readonly protect?: Protect | null;
   /** Called for each connection that has sent the HTTP/2 preface. */
@@ -281,7 +281,7 @@ export function acceptGrpcConnections(
 
   const loginChecks = setInterval(() => {
     for (const connection of open.values()) {
-      if (connection.caller === null || !options.lacksLogin(connection.caller))
+      if (connection.caller === null || !options.needsLogin(connection.caller))
         connection.checksWithoutLogin = 0;
       else if (++connection.checksWithoutLogin > LOGIN_CHECKS) cutOff(connection, 'no_login');
     }

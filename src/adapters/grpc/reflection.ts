@@ -83,7 +83,7 @@ function load(): ReadonlyMap<string, LibraryMethod> {
       }
     },
   };
-  const definition = loadSync(FILES, { includeDirs: protoFolders(), keepCase: true });
+  const definition = loadSync(FILES, { includeDirs: protoDirectories(), keepCase: true });
   // All types share one list of encoded files.
   const fileLists = Object.values(definition).map(
     (type) => type.fileDescriptorProtos as Buffer[] | undefined,
@@ -125,31 +125,32 @@ function fixMapEntries(encoded: Buffer): Buffer {
 
 function loadLibrary(name: string): unknown {
   const require = createRequire(import.meta.url);
-  const bundle = bundleFolder();
+  const bundle = bundleDirectory();
   if (bundle === null) return require(name);
   return (require(path.join(bundle, 'libraries.cjs')) as Record<string, unknown>)[name];
 }
 
 /** The directories with the .proto files: this package's, and the one that defines the health service. */
-export function protoFolders(): string[] {
+export function protoDirectories(): string[] {
   const health =
-    bundleFolder() ?? path.dirname(createRequire(import.meta.url).resolve('grpc-health-check/package.json'));
-  return [packageRoot(), health].map((folder) => path.join(folder, 'proto'));
+    bundleDirectory() ??
+    path.dirname(createRequire(import.meta.url).resolve('grpc-health-check/package.json'));
+  return [packageRoot(), health].map((directory) => path.join(directory, 'proto'));
 }
 
 /** Where the build puts the libraries and their .proto files. Returns null when running from source without a build. */
-function bundleFolder(): string | null {
-  const folder = path.join(packageRoot(), 'dist', 'reflection');
-  return existsSync(folder) ? folder : null;
+function bundleDirectory(): string | null {
+  const directory = path.join(packageRoot(), 'dist', 'reflection');
+  return existsSync(directory) ? directory : null;
 }
 
 /** Searches upward for the package root, because built files and source files are at different depths. */
 function packageRoot(): string {
-  let folder = path.dirname(fileURLToPath(import.meta.url));
+  let directory = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
-    if (existsSync(path.join(folder, 'proto', CACHE_PROTO))) return folder;
-    const parent = path.dirname(folder);
-    if (parent === folder) throw new Error(`proto/${CACHE_PROTO} is not part of this installation`);
-    folder = parent;
+    if (existsSync(path.join(directory, 'proto', CACHE_PROTO))) return directory;
+    const parent = path.dirname(directory);
+    if (parent === directory) throw new Error(`proto/${CACHE_PROTO} is not part of this installation`);
+    directory = parent;
   }
 }

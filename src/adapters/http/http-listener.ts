@@ -227,8 +227,8 @@ function readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void)
 
 /** Searches upward for the package root, because built files and source files are at different depths. */
 function packageRoot(): string {
-  let folder = path.dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(path.join(folder, 'proto', 'quorate')) && path.dirname(folder) !== folder)
-    folder = path.dirname(folder);
-  return folder;
+  let directory = path.dirname(fileURLToPath(import.meta.url));
+  while (!existsSync(path.join(directory, 'proto', 'quorate')) && path.dirname(directory) !== directory)
+    directory = path.dirname(directory);
+  return directory;
 }

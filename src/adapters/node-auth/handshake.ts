@@ -228,7 +228,7 @@ export interface Refusal {
   readonly reason: KeyRefusal | 'wrong_proof' | 'no_proof';
   readonly text: string;
   /** The other side reports that it belongs to no cluster, or to a different one. */
-  readonly isStranger?: boolean;
+  readonly isOutsideCluster?: boolean;
 }
 
 export const GIVE_TOKEN =
@@ -248,8 +248,8 @@ export const WRONG_PROOF: Refusal = {
 };
 
 export function refusalOf(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): Refusal {
-  const isStranger = other.nodeId === 0 || reason === 'other_cluster';
-  return { kind: 'refused', reason, text: describe(reason, own, other), isStranger };
+  const isOutsideCluster = other.nodeId === 0 || reason === 'other_cluster';
+  return { kind: 'refused', reason, text: describe(reason, own, other), isOutsideCluster };
 }
 
 function describe(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): string {

@@ -96,10 +96,13 @@ export abstract class Keyring implements NodeAuthenticator {
     return this.refusals(false);
   }
 
-  private refusals(withStrangers: boolean): string[] {
+  private refusals(includesOtherClusters: boolean): string[] {
     const sinceMs = this.deps.clock.monoMs() - PROBLEM_MS;
     return [...this.refusedAt]
-      .filter(([, { atMs, isStranger }]) => atMs > sinceMs && (withStrangers || isStranger !== true))
+      .filter(
+        ([, { atMs, isOutsideCluster }]) =>
+          atMs > sinceMs && (includesOtherClusters || isOutsideCluster !== true),
+      )
       .map(([address, { text }]) => `can't connect to ${address}: ${text}`);
   }
 

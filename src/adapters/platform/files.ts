@@ -15,9 +15,9 @@ export const SYNCED_WRITES_FLAG: number | null = IS_LINUX ? fs.constants.O_DSYNC
 export const HAS_FILE_OWNERS = !IS_WINDOWS;
 
 /** Makes a directory's entries durable, except on Windows, where Node.js can't. */
-export function syncFolder(folder: string, done: Done): void {
+export function syncDirectory(directory: string, done: Done): void {
   if (IS_WINDOWS) return void setImmediate(done, null);
-  fs.open(folder, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY, (openError, descriptor) => {
+  fs.open(directory, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY, (openError, descriptor) => {
     if (openError) return done(openError);
     fs.fsync(descriptor, (syncError) => {
       fs.close(descriptor, (closeError) => done(syncError ?? closeError ?? null));
@@ -30,8 +30,8 @@ export function syncFolder(folder: string, done: Done): void {
  * data in the drive's cache. Any sync through Node.js flushes that whole cache, so this syncs the directory. On other
  * systems, it just calls `done` synchronously.
  */
-export function flushDriveCache(folder: string, done: Done): void {
-  if (IS_MACOS) syncFolder(folder, done);
+export function flushDriveCache(directory: string, done: Done): void {
+  if (IS_MACOS) syncDirectory(directory, done);
   else done(null);
 }
 
@@ -58,7 +58,7 @@ export function readBootId(done: (bootId: string) => void): void {
 }
 
 /** The directory for this user's configuration files, or null if the user has none. */
-export function userConfigFolder(): string | null {
+export function userConfigDirectory(): string | null {
   const { XDG_CONFIG_HOME: chosen, APPDATA: applicationData, HOME: home } = process.env;
   return chosen || (IS_WINDOWS ? applicationData : home && path.join(home, '.config')) || null;
 }

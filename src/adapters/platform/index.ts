@@ -9,8 +9,8 @@ export {
   REMOVE_RECURSIVELY,
   retryWhileInUse,
   SYNCED_WRITES_FLAG,
-  syncFolder,
-  userConfigFolder,
+  syncDirectory,
+  userConfigDirectory,
 } from './files.js';
 export { lowerHelperPriority, lowerPriorityWhileStarting } from './priority.js';
 export {

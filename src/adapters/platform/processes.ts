@@ -48,7 +48,7 @@ export interface ListedProcess {
   readonly pid: number;
   readonly parentPid: number;
   readonly words: readonly string[];
-  readonly workingFolder: string;
+  readonly workingDirectory: string;
 }
 
 /**
@@ -62,7 +62,7 @@ export function listProcesses(word: string): ListedProcess[] {
       const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
       if (!words.includes(word)) return [];
       const parent = /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1];
-      return { pid, parentPid: Number(parent), words, workingFolder: readlinkSync(`/proc/${pid}/cwd`) };
+      return { pid, parentPid: Number(parent), words, workingDirectory: readlinkSync(`/proc/${pid}/cwd`) };
     } catch {
       return []; // it has exited, or belongs to another user
     }

@@ -50,12 +50,12 @@ export function fatalReasonOf(error: unknown): FatalReason {
 }
 
 /** The message for the operator when a node fails to start. */
-export function describeStartFailure(error: Error, dataFolder: string): string {
+export function describeStartFailure(error: Error, dataDirectory: string): string {
   if (hasCode(error, new Set(['LOCKED']))) {
-    return `the data directory ${dataFolder} is in use by another process`;
+    return `the data directory ${dataDirectory} is in use by another process`;
   }
   const isDenied = fatalReasonOf(error) === 'refused' && hasCode(error, DENIED);
-  return (isDenied ? describeDenied(dataFolder) : null) ?? error.message;
+  return (isDenied ? describeDenied(dataDirectory) : null) ?? error.message;
 }
 
 function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {

@@ -30,7 +30,7 @@ export type ToProcess =
 export class SupervisorChannel {
   /** True until every one of the server's processes has become ready at least once. */
   isServerStarting = true;
-  private told: ProcessState | null = null;
+  private reportedState: ProcessState | null = null;
 
   /** Returns null in a process that wasn't started by a supervisor. */
   static open(): SupervisorChannel | null {
@@ -51,13 +51,13 @@ export class SupervisorChannel {
         else if (socket !== undefined) adoptConnection(message.connectionFor, socket as Socket);
       });
       this.onClose(() => resolve(null));
-      this.tell('starting');
+      this.report('starting');
     });
   }
 
-  tell(state: ProcessState): void {
-    if (state !== this.told && process.connected) process.send?.(state, () => undefined);
-    this.told = state;
+  report(state: ProcessState): void {
+    if (state !== this.reportedState && process.connected) process.send?.(state, () => undefined);
+    this.reportedState = state;
   }
 
   /** Call this when the process is about to exit because its node was removed. */

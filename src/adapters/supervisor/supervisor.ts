@@ -46,7 +46,7 @@ export interface SupervisorDeps {
   /** Called before each process start. */
   readonly orderFor: (number: number) => ProcessOrder;
   readonly fork: (order: ProcessOrder, events: ProcessEvents) => SupervisedProcess;
-  readonly deleteFolder: (number: number) => void;
+  readonly deleteDirectory: (number: number) => void;
   /** Called once all processes are listening. */
   readonly onStarted: () => void;
   /** Called when no process is left. */
@@ -138,10 +138,10 @@ export class Supervisor {
   }
 
   private onRemoved(slot: Slot, { isLeaving, settings }: ProcessOrder): void {
-    const { deleteFolder, logger, count } = this.deps;
+    const { deleteDirectory, logger, count } = this.deps;
     const { number } = slot;
     if (isLeaving) {
-      deleteFolder(number);
+      deleteDirectory(number);
       logger.info('a process that is no longer needed left the cluster, and its directory was deleted', {
         process: number,
       });

@@ -32,9 +32,9 @@ import {
   KEY_TOO_LARGE,
   readFlagsOf,
   readOf,
-  refusalOfCluster,
+  clusterRefusal,
   refusalOfHeader,
-  refusalOfRouting,
+  routingRefusal,
   ResultFlag,
   resultFlags,
   type Refusal,
@@ -171,7 +171,7 @@ export class BatchCall implements ResultSink {
           ? GET_IN_WRITE
           : ((reader.shard !== 0 || reader.isResolve ? SHARD_IN_BATCH : null) ??
             encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-            (reader.sequence === 0 ? null : refusalOfRouting(reader.header, this.deps.directory)) ??
+            (reader.sequence === 0 ? null : routingRefusal(reader.header, this.deps.directory)) ??
             this.guard.admit(this, reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
       this.items.push(item);
@@ -192,7 +192,7 @@ export class BatchCall implements ResultSink {
       null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.readFlags = readFlagsOf(header);
-    const refusal = refusalOfCluster(header.clusterId, deps.directory) ?? refusalOfHeader(header, true);
+    const refusal = clusterRefusal(header.clusterId, deps.directory) ?? refusalOfHeader(header, true);
     if (refusal !== null) this.fail(refusal.reason, refusal.message);
     else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     else if (!deps.gateway.hasRoom) {

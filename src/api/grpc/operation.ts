@@ -165,12 +165,12 @@ const SESSION_OF_OTHER_ROUTING: Refusal = {
  * Checks a session write that doesn't specify its shard. Only the shard that applied a write can recognize a retry, so
  * all attempts must be routed the same way.
  */
-export function refusalOfRouting(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
+export function routingRefusal(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
   return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
 }
 
 /** Rejects a request that is meant for a different cluster. */
-export function refusalOfCluster(wanted: string, directory: ClusterDirectory): Refusal | null {
+export function clusterRefusal(wanted: string, directory: ClusterDirectory): Refusal | null {
   if (wanted === '') return null;
   const own = directory.clusterId();
   if (own === wanted) return null;

@@ -45,9 +45,9 @@ import {
   encodeWithSession,
   invalid,
   readFlagsOf,
-  refusalOfCluster,
+  clusterRefusal,
   refusalOfHeader,
-  refusalOfRouting,
+  routingRefusal,
   RESULT_TOO_LARGE,
   resultFlags,
   type Refusal,
@@ -291,7 +291,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private beginMessage(message: Uint8Array): void {
     const { header } = this.reader.reset(message);
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
-    this.refusal = refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
+    this.refusal = clusterRefusal(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
     if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
@@ -316,7 +316,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const refusal =
       this.refusal ??
       (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
-      this.refusalOfShard(ofShard);
+      this.shardRefusal(ofShard);
     if (refusal !== null) {
       span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
@@ -391,14 +391,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /** Returns why the encoded operation can't be sent to a shard, or null if it can. */
-  private refusalOfShard(operation: ShardOperation | CommandCall | null): Refusal | null {
+  private shardRefusal(operation: ShardOperation | CommandCall | null): Refusal | null {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
     // A misrouted call has no encoded command, so it skips this check. A request to resolve it gets the same result as
     // its first attempt did.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
-    if (shard === 0) return isInSession ? refusalOfRouting(header, directory) : null;
+    if (shard === 0) return isInSession ? routingRefusal(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;

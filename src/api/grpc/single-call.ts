@@ -33,9 +33,9 @@ import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
 import {
   encodeOperation,
   readFlagsOf,
-  refusalOfCluster,
+  clusterRefusal,
   refusalOfHeader,
-  refusalOfRouting,
+  routingRefusal,
   RESULT_TOO_LARGE,
   resultFlags,
   type OperationFields,
@@ -213,7 +213,7 @@ export class SingleCall implements ResultSink {
       null;
     if (command === undefined) this.span?.setKey(key);
     const headerRefusal =
-      refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, false);
+      clusterRefusal(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, false);
     if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     if (!deps.gateway.hasRoom) {
@@ -226,7 +226,7 @@ export class SingleCall implements ResultSink {
       command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
     if (hasSession(scratch.buffer, 0)) {
-      const ended = refusalOfRouting(header, deps.directory);
+      const ended = routingRefusal(header, deps.directory);
       if (ended !== null) return this.fail(ended.reason, ended.message);
       const { session, sequence, lowestUnanswered } = header;
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];

@@ -331,7 +331,7 @@ export class WatchedShards {
     this.leaving.set(shard.id, shard);
   }
 
-  private addMessage(shard: WatchedShard, news: Partial<ShardChangesMessage>): void {
+  private addMessage(shard: WatchedShard, fields: Partial<ShardChangesMessage>): void {
     const position = typeof shard.position === 'string' ? FEED_START : shard.position;
     shard.isAnnounced = true;
     this.leaving.delete(shard.id);
@@ -343,7 +343,7 @@ export class WatchedShards {
       probe: 0,
       handedOver: false,
       ended: false,
-      ...news,
+      ...fields,
     });
   }
 

@@ -37,7 +37,7 @@ import {
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
-import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js';
+import { invalid, readOf, clusterRefusal, type Refusal } from './operation.js';
 import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
 const WATCHES_MAX = 4096;
@@ -75,7 +75,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   /** How many watched prefixes and keys there are of each length. */
   private readonly lengthCounts = new Uint32Array(HASHED_BYTES_MAX + 1);
   /** The calls to wake after the current batch of changes, which all come from one shard. */
-  private readonly concerned = new Set<Set<WatchCall>>();
+  private readonly callsToWake = new Set<Set<WatchCall>>();
   private changeCount = 0;
   private readonly unreadCounts = new Map<GroupId, number>();
   private readonly terms = new Map<GroupId, Term>();
@@ -141,14 +141,14 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.byHash.size === 0) return;
     this.changeCount++;
-    if (kind >= EventKind.flushed) this.concerned.add(this.calls);
+    if (kind >= EventKind.flushed) this.callsToWake.add(this.calls);
     if (kind >= EventKind.flushed || database !== 0) return;
     const lengthMax = Math.min(end - start, HASHED_BYTES_MAX);
     let hash = 0;
     for (let length = 0; length <= lengthMax; length++) {
       if (length > 0) hash = mix(hash, bytes[start + length - 1] as number);
       const calls = this.lengthCounts[length] === 0 ? undefined : this.byHash.get(hash);
-      if (calls !== undefined) this.concerned.add(calls);
+      if (calls !== undefined) this.callsToWake.add(calls);
     }
   }
 
@@ -157,9 +157,9 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     const unread = (this.unreadCounts.get(shard) ?? 0) + this.changeCount;
     this.changeCount = 0;
     this.unreadCounts.set(shard, unread < CHANGES_UNREAD_MAX ? unread : 0);
-    if (unread >= CHANGES_UNREAD_MAX) this.concerned.add(this.calls);
-    for (const calls of this.concerned) for (const call of calls) call.wake(shard);
-    this.concerned.clear();
+    if (unread >= CHANGES_UNREAD_MAX) this.callsToWake.add(this.calls);
+    for (const calls of this.callsToWake) for (const call of calls) call.wake(shard);
+    this.callsToWake.clear();
   }
 
   onChangesLost(): void {
@@ -302,7 +302,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     }
     const refusal =
       this.filter === null
-        ? (refusalOfCluster(request.clusterId, this.deps.directory) ?? this.start(request))
+        ? (clusterRefusal(request.clusterId, this.deps.directory) ?? this.start(request))
         : null;
     if (refusal !== null) return this.end(refusal);
     if (request.probe !== 0) this.shards?.probe(request.probe, request.probeShards);

@@ -12,7 +12,7 @@ import type { HttpListeners, HttpRequest, HttpResponse, Logger, Span } from '../
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 import { openApiDocument } from './openapi.js';
-import { refusalOfClient, refusalOfHost, refusalOfOrigin } from './request-guard.js';
+import { clientRefusal, hostRefusal, originRefusal } from './request-guard.js';
 import { invalidArgument, readJson, readLargeJson, readQuery } from './request-values.js';
 import { failureResponse, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
@@ -76,13 +76,13 @@ export class HttpApi {
   private async respond(request: HttpRequest, correlationId: string): Promise<HttpResponse | null> {
     const { deps } = this;
     const { path } = request;
-    refuseFor(refusalOfClient(request, deps.exposure));
+    refuseFor(clientRefusal(request, deps.exposure));
     const method = request.method === 'HEAD' ? 'GET' : request.method;
     if (method === 'GET' && path === '/v1/openapi.json')
       return (this.document ??= jsonResponse(openApiDocument(this.routes)));
     const page = method === 'GET' ? await this.console.page(path) : null;
     if (page !== null) return page;
-    refuseFor(refusalOfOrigin(request, deps.exposure));
+    refuseFor(originRefusal(request, deps.exposure));
 
     const atPath = this.routes.filter((route) =>
       route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,
@@ -98,7 +98,7 @@ export class HttpApi {
     }
 
     const session = await this.logIn(request, correlationId);
-    refuseFor(refusalOfHost(request, session.login, deps.exposure));
+    refuseFor(hostRefusal(request, session.login, deps.exposure));
     const begun = this.begin(route, request, correlationId);
     try {
       const response = await this.run(route, request, session, begun.span);

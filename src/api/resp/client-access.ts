@@ -53,7 +53,7 @@ export class ClientAccess implements Client, ConnectionLogin {
    * The user who is charged for the pending replies, if that user has a quota. The charge stays with that user even if
    * the client has since logged in as someone else.
    */
-  private payer: Principal | null = null;
+  private chargedUser: Principal | null = null;
 
   constructor(
     private readonly deps: ClientAccessDeps,
@@ -124,7 +124,7 @@ export class ClientAccess implements Client, ConnectionLogin {
   admit(command: Command, args: RespParser, nowMs: MonoMs): string {
     const { login } = this;
     if (login === null) return '';
-    if (login.principal.user.bytesPerSecondMax > 0) this.payer = login.principal;
+    if (login.principal.user.bytesPerSecondMax > 0) this.chargedUser = login.principal;
     const isFree = !command.needsLogin || EXEMPT_FROM_QUOTAS.has(command.name);
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
     if (problem === '') this.audit.begin(login, command, args);
@@ -140,8 +140,8 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   /** Charges a reply's bytes to the user's quota. `isLast` means that no other reply is pending. */
   chargeReply(bytes: number, isLast: boolean): void {
-    (this.payer ?? this.login?.principal)?.chargeReply(bytes);
-    if (isLast) this.payer = null;
+    (this.chargedUser ?? this.login?.principal)?.chargeReply(bytes);
+    if (isLast) this.chargedUser = null;
   }
 
   onLoginEnded(): void {

@@ -99,7 +99,7 @@ export class RdbReader {
   /** The number of function libraries in the file. They aren't returned as entries. */
   functionLibraries = 0;
   /** Whether the file has records that only a Redis Cluster node writes. */
-  isOfCluster = false;
+  isFromCluster = false;
   /** Whether the file is the base of an append-only file, in which case later writes are stored elsewhere. */
   isAofBase = false;
   /** The database that is selected at the point where the replication stream resumes. */
@@ -285,7 +285,7 @@ export class RdbReader {
     else if (opcode === Opcode.idleTime) yield LENGTH;
     else if (opcode === Opcode.frequency) yield BYTE;
     else if (opcode === Opcode.slotInfo) {
-      this.isOfCluster = true;
+      this.isFromCluster = true;
       yield* sequence(LENGTH, LENGTH, LENGTH);
     } else if (opcode === Opcode.functions) {
       this.functionLibraries++;
@@ -313,7 +313,7 @@ export class RdbReader {
       if (this.string === null) yield STRING;
     }
     const [name, value] = texts;
-    if (name === 'slot-info') this.isOfCluster = true;
+    if (name === 'slot-info') this.isFromCluster = true;
     else if (name === 'aof-base' || name === 'aof-preamble') this.isAofBase = value === '1';
     else if (name === 'repl-stream-db') this.streamDatabase = Math.max(0, Number(value) || 0);
   }

@@ -71,19 +71,19 @@ async function recordProfile(
   node: number,
   { cpu, heap, out }: { readonly cpu?: number; readonly heap?: number | true; readonly out?: string },
 ): Promise<void> {
-  const isOfHeap = heap !== undefined;
+  const isHeapProfile = heap !== undefined;
   const askedMs = cpu ?? (typeof heap === 'number' ? heap : PROFILE_MS_DEFAULT);
   if (askedMs > PROFILE_MS_MAX)
     throw new QuorateError('INVALID_ARGUMENT', "a profile can't be longer than 5 minutes", {
       next: 'specify a shorter duration',
     });
   await membersFor(run, node);
-  const file = out ?? `quorate-node-${node}-${timeStamp()}.${isOfHeap ? 'heap' : 'cpu'}profile`;
+  const file = out ?? `quorate-node-${node}-${timeStamp()}.${isHeapProfile ? 'heap' : 'cpu'}profile`;
   const bytes = await writeNewFile(file, async () => {
     run.printNote(`profiling node ${node} for ${durationText(askedMs)}`);
     const { gzip } = await run.call(
       'profile',
-      { node, isOfHeap, durationMs: askedMs },
+      { node, isHeapProfile, durationMs: askedMs },
       askedMs + PROFILE_EXTRA_MS,
     );
     return gunzipSync(gzip);

@@ -10,7 +10,7 @@ import {
 } from '../../operations/node-status.js';
 import {
   handOverText,
-  isMoveOver,
+  isMoveFinished,
   isOver,
   planName,
   SENT_PHASES,
@@ -165,7 +165,7 @@ export function progressLine(
   const sent = sentShare(plan);
   const filled = Math.floor(sent * BAR_COLUMNS);
   const bar = ` [${'='.repeat(filled)}${'-'.repeat(BAR_COLUMNS - filled)}]`;
-  const open = moves.filter(({ phase }) => !isMoveOver(phase));
+  const open = moves.filter(({ phase }) => !isMoveFinished(phase));
   const done = moves.length - open.length;
   // A move has its own estimate once it has started. Until all have started, use the caller's estimate.
   const isAllBegun = moves.every(({ phase }) => phase !== 'planned');

@@ -56,7 +56,7 @@ export interface CliDeps {
   /** Runs a node in this process, and resolves with the exit code once the node has stopped. */
   runServer(request: ServerRequest): Promise<number>;
   /** Recovers the meta group from the replica in a stopped node's directory. With `isDry`, changes nothing. */
-  recoverMeta(folder: string, isDry: boolean): Promise<RecoveredMeta>;
+  recoverMeta(directory: string, isDry: boolean): Promise<RecoveredMeta>;
   loadCertificateMaker(): Promise<CertificateMaker>;
   loadBackupAdapters(): Promise<BackupAdapters>;
   /** Packs the files, which are keyed by path, into a .tar.gz archive. */
@@ -75,7 +75,7 @@ export interface Platform {
   requestStop(server: ChildProcess): void;
   listProcesses(
     word: string,
-  ): { pid: number; parentPid: number; words: readonly string[]; workingFolder: string }[];
+  ): { pid: number; parentPid: number; words: readonly string[]; workingDirectory: string }[];
   quoteArgument(word: string): string;
 }
 

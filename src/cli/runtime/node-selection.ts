@@ -5,7 +5,7 @@
  */
 import { count, machineOf, QuorateError, type NodeId } from '../../base/index.js';
 import { Interrupt, orFailure } from '../../operations/cluster.js';
-import { isMoveOver, isOver, planName } from '../../operations/plans.js';
+import { isMoveFinished, isOver, planName } from '../../operations/plans.js';
 import type { ClusterResponse, NodeInfo, PlanInfo } from '../../ports/index.js';
 import { splitAddress } from '../../settings/index.js';
 import type { CommandRun } from './command-run.js';
@@ -149,7 +149,7 @@ class NodePlans {
     if (state === 'removed' || this.action === 'remove') return state === 'removed';
     // A move that was planned before this node's drain began may still bring it a replica.
     const isTarget = plans.some(({ moves }) =>
-      moves.some(({ phase, add }) => !isMoveOver(phase) && add.some(({ node }) => node === id)),
+      moves.some(({ phase, add }) => !isMoveFinished(phase) && add.some(({ node }) => node === id)),
     );
     return state === 'drained' && !isTarget;
   }

@@ -4,7 +4,7 @@
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
-import { dangerOf, isMoveOver, isOver, planName, sentShare } from '../../operations/plans.js';
+import { dangerOf, isMoveFinished, isOver, planName, sentShare } from '../../operations/plans.js';
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
 import { describePlan, outcomeLine, planData, progressLine } from '../output/cluster-text.js';
 import type { CommandRun } from './command-run.js';
@@ -211,7 +211,7 @@ class PlanProgress {
 
   private isStuck(plan: PlanInfo, nowMs: number): boolean {
     const isOver =
-      plan.state === 'running' && plan.node !== 0 && plan.moves.every(({ phase }) => isMoveOver(phase));
+      plan.state === 'running' && plan.node !== 0 && plan.moves.every(({ phase }) => isMoveFinished(phase));
     this.overSinceMs = isOver ? (this.overSinceMs ?? nowMs) : null;
     return this.overSinceMs !== null && nowMs - this.overSinceMs > ENDING_MS;
   }

@@ -4,7 +4,7 @@
  *
  * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
  * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. If a stream
- * hasn't opened after `PATIENCE_MS`, the pool also tries another address. It keeps retrying the leader's address in the
+ * hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also tries another address. It keeps retrying the leader's address in the
  * background.
  */
 import type { GroupId, MonoMs } from '../../base/index.js';
@@ -14,7 +14,7 @@ import type { RouteTable } from './routing.js';
 /** A stream that hasn't opened after this time is abandoned, and retried later. */
 const OPEN_MS_MAX = 1000;
 /** How long to wait for an address that has never been reached before also trying another. */
-const PATIENCE_MS = 100;
+const TRY_NEXT_ADDRESS_MS = 100;
 /** A node that has pending operations and sends nothing for this long is avoided where possible. */
 const SILENT_MS_MAX = 1000;
 
@@ -80,8 +80,8 @@ export class LinkPool {
     let at = Infinity;
     for (const link of this.links.values()) {
       if (link.state === 'open') continue;
-      const mayBeAt = link.state === 'opening' ? link.openingSince + PATIENCE_MS : link.retryAt;
-      if (mayBeAt > now && mayBeAt < at) at = mayBeAt;
+      const nextAttemptAt = link.state === 'opening' ? link.openingSince + TRY_NEXT_ADDRESS_MS : link.retryAt;
+      if (nextAttemptAt > now && nextAttemptAt < at) at = nextAttemptAt;
     }
     return at;
   }
@@ -150,7 +150,7 @@ export class LinkPool {
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
-      if (state === 'opening' && now - openingSince < PATIENCE_MS) return;
+      if (state === 'opening' && now - openingSince < TRY_NEXT_ADDRESS_MS) return;
     }
     const addresses = this.addresses();
     const first = this.turn++;
@@ -174,5 +174,5 @@ export class LinkPool {
 
 /** Whether the stream is likely to open in a moment. A reachable address responds within a round trip or two. */
 function isWorthWaitingFor(link: NodeLink, now: MonoMs): boolean {
-  return link.state === 'opening' && link.failures === 0 && now - link.openingSince < PATIENCE_MS;
+  return link.state === 'opening' && link.failures === 0 && now - link.openingSince < TRY_NEXT_ADDRESS_MS;
 }

@@ -290,9 +290,9 @@ export class MapWatch {
       this.fail(`${this.address} sent an invalid shard map: ${error.message}`);
       return;
     }
-    const objection = this.owner.onMap(map);
-    if (objection !== '') {
-      this.fail(`${this.address}: ${objection}`);
+    const problem = this.owner.onMap(map);
+    if (problem !== '') {
+      this.fail(`${this.address}: ${problem}`);
       return;
     }
     if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;

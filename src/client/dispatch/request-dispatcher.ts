@@ -506,11 +506,11 @@ export class RequestDispatcher {
     const previousClusterId = this.routes.clusterId;
     const isOther = this.routes.isKnown && map.clusterId !== previousClusterId;
     if (isOther) {
-      const objection = `belongs to cluster ${map.clusterId}, not to ${previousClusterId}`;
-      if (!this.isReplacedBy(map)) return objection;
+      const problem = `belongs to cluster ${map.clusterId}, not to ${previousClusterId}`;
+      if (!this.isReplacedBy(map)) return problem;
       if (!this.followsReplacement) {
-        this.wrongCluster = new QuorateError('WRONG_CLUSTER', `${this.watch.address} ${objection}`);
-        return objection;
+        this.wrongCluster = new QuorateError('WRONG_CLUSTER', `${this.watch.address} ${problem}`);
+        return problem;
       }
     }
     this.wrongCluster = null;

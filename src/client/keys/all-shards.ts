@@ -105,7 +105,7 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
   const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
     found && !isLockValue(bytes.subarray(valueStart, valueEnd));
   for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
-    const mayGo = await deps.runner
+    const mayDelete = await deps.runner
       .runMany('clear', call, () => ({
         keys,
         callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
@@ -114,7 +114,7 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
     await deleteKeys(
       deps,
       'clear',
-      keys.filter((_, index) => mayGo[index]),
+      keys.filter((_, index) => mayDelete[index]),
       call,
     );
   }

@@ -86,7 +86,7 @@ export class ValueCoder {
     const payload = this.format.encode(value);
     if (!isBytes(payload)) throw new TypeError("encode() didn't return a Uint8Array");
     const codec = this.name;
-    return { codec, isCompressed: false, payload, mayBeBare: codec === 'json' || codec === 'bytes' };
+    return { codec, isCompressed: false, payload, mayOmitEnvelope: codec === 'json' || codec === 'bytes' };
   }
 
   /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */

@@ -169,8 +169,8 @@ export class WatchStream {
       this.silent.delete(changes.shard);
       if (changes.ended) this.positions.delete(changes.shard);
       else this.positions.set(changes.shard, changes.position);
-      const told = this.lost.delete(changes.shard) ? { ...changes, events: [], resync: true } : changes;
-      this.owner.onChanges(told, changes.probe === 0 ? null : changes.probe - 1);
+      const reported = this.lost.delete(changes.shard) ? { ...changes, events: [], resync: true } : changes;
+      this.owner.onChanges(reported, changes.probe === 0 ? null : changes.probe - 1);
     }
     if (response.probe === 0 || stream !== this.stream) return;
     // All shards have responded. Clear the whole set, because the node's list of shards may differ from this client's.

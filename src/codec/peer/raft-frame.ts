@@ -53,7 +53,7 @@ export interface RaftFrameHeader {
   /** Null if the sender hasn't lost leadership of any group since it started. */
   readonly endings: LeadershipEndings | null;
   /** The sender's disk is nearly full, so it doesn't accept leadership. */
-  readonly isShortOfDisk: boolean;
+  readonly isLowOnDisk: boolean;
 }
 
 /**
@@ -95,7 +95,7 @@ export class RaftFrameWriter {
     resetWriter(this.w);
     const { endings } = header;
     this.w.u8(VERSION);
-    this.w.u8((endings === null ? 0 : FLAG_ENDINGS) | (header.isShortOfDisk ? FLAG_SHORT : 0));
+    this.w.u8((endings === null ? 0 : FLAG_ENDINGS) | (header.isLowOnDisk ? FLAG_SHORT : 0));
     putId(this.w, header.node);
     putSafe(this.w, header.bootNumber);
     putSafe(this.w, Math.floor(header.wallMs));
@@ -163,8 +163,8 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
     const mapVersion = reader.u64();
     const count = readCount(reader, MESSAGE_BYTES_MIN, 'raft frame');
     const endings = (flags & FLAG_ENDINGS) === 0 ? null : readEndings(reader);
-    const isShortOfDisk = (flags & FLAG_SHORT) !== 0;
-    visitor.onHeader({ node, bootNumber, wallMs, mapVersion, endings, isShortOfDisk });
+    const isLowOnDisk = (flags & FLAG_SHORT) !== 0;
+    visitor.onHeader({ node, bootNumber, wallMs, mapVersion, endings, isLowOnDisk });
     for (let i = 0; i < count; i++) {
       const group = reader.u32();
       visitor.onMessage(group, readMessage(reader, visitor.slabOf?.(group)));

@@ -17,7 +17,7 @@ import {
   holdsOf,
   isHoldExpired,
   isOwnershipUnconfirmed,
-  isPlanOver,
+  isPlanFinished,
   placementsOf,
   SHARDS_MAX,
   wantedReplicas,
@@ -276,7 +276,7 @@ function isSettled({ state, settings, facts, shards }: Round, reports: readonly 
   const answered = new Set(reports.map(({ node }) => node));
   return (
     facts.areNodesStable &&
-    state.plans.every(isPlanOver) &&
+    state.plans.every(isPlanFinished) &&
     state.nodes.every(({ id }) => answered.has(id) || !facts.isAlive(id)) &&
     shards.every(
       ({ shard, displaced }) =>

@@ -174,7 +174,7 @@ export class Attempt {
     this.after(delayMs, () =>
       forAll(
         this.shards,
-        (shard, done) => this.tell(shard, done),
+        (shard, done) => this.sendOwnership(shard, done),
         () =>
           this.sendSettings(() =>
             restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound()),
@@ -196,7 +196,7 @@ export class Attempt {
 
   // ---- the steps
 
-  private tell({ id, ownership }: Participant, done: () => void): void {
+  private sendOwnership({ id, ownership }: Participant, done: () => void): void {
     const w = new ByteWriter(256);
     encodeSetOwnership(w, ownership);
     this.send(id, w, (result) => {

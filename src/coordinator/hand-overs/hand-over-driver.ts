@@ -15,7 +15,7 @@ import {
   whyHandOversWait,
   encodeConfirmOwnership,
   isOwnershipUnconfirmed,
-  isPlanOver,
+  isPlanFinished,
   keysAfter,
   type HandOverPlan,
   type HandOverStep,
@@ -132,8 +132,9 @@ export class HandOverDriver {
    */
   private openTargets(state: MetaState, { targets, progress, sealedAtMs }: Attempt): void {
     const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
-    const tell = (shard: MetaShard, done: () => void): void => this.tell(state, shard, done);
-    forAll(shards, tell, () => {
+    const sendOwnership = (shard: MetaShard, done: () => void): void =>
+      this.sendOwnership(state, shard, done);
+    forAll(shards, sendOwnership, () => {
       progress.pausedMs = Math.ceil(this.ports.monoMs() - (sealedAtMs ?? 0));
       const { plan, keys, bytes, pausedMs } = progress;
       this.ports.logger.info('hand-over committed', { plan, keys, bytes, pausedMs });
@@ -147,7 +148,7 @@ export class HandOverDriver {
   private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
     let isSettled = true;
     const ask = (shard: MetaShard, done: () => void): void =>
-      this.tell(state, shard, (status) => {
+      this.sendOwnership(state, shard, (status) => {
         isSettled &&= status !== null && status.epoch >= (shard.epoch ?? 0) && !status.isDropping;
         done();
       });
@@ -180,7 +181,7 @@ export class HandOverDriver {
     let isConfirmed = true;
     let hasCommitted = false;
     const ask = (shard: MetaShard, done: () => void): void =>
-      this.tell(state, shard, (status) => {
+      this.sendOwnership(state, shard, (status) => {
         if (status !== null && (status.hasSameKeys || status.epoch <= (shard.epoch ?? 0))) return done();
         isConfirmed = false;
         if (status === null || copying === undefined || !takingPart.includes(shard)) return done();
@@ -212,7 +213,7 @@ export class HandOverDriver {
       if (mergedAtMs > mergedByMs || id === open?.handOver.source || nowMs < (retireAtMs.get(id) ?? nowMs))
         continue;
       retireAtMs.set(id, nowMs + RETIRE_RETRY_MS);
-      this.tell(state, shard, (status) => {
+      this.sendOwnership(state, shard, (status) => {
         if (status?.unsettledCount !== 0 || isRecovering(ports.state() ?? state, id)) return;
         ports.propose(encodeRetire(id), (refusal) => {
           if (refusal === null) retireAtMs.delete(id);
@@ -221,7 +222,11 @@ export class HandOverDriver {
     }
   }
 
-  private tell(state: MetaState, shard: MetaShard, done: (status: OwnershipStatus | null) => void): void {
+  private sendOwnership(
+    state: MetaState,
+    shard: MetaShard,
+    done: (status: OwnershipStatus | null) => void,
+  ): void {
     const w = new ByteWriter(256);
     encodeSetOwnership(w, ownershipOf(state, shard));
     this.ports.askShard(shard.id, w.view(), (result) => done(readOwnershipStatus(result)));
@@ -250,6 +255,7 @@ export class HandOverDriver {
  */
 function isRecovering({ plans }: MetaState, id: GroupId): boolean {
   return plans.some(
-    (plan) => plan.kind === 'recover' && !isPlanOver(plan) && plan.moves.some(({ group }) => group === id),
+    (plan) =>
+      plan.kind === 'recover' && !isPlanFinished(plan) && plan.moves.some(({ group }) => group === id),
   );
 }

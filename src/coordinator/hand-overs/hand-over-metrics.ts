@@ -1,6 +1,6 @@
 /** Hand-over metrics, including how long the active hand-over has been stalled. Only the coordinator records them. */
 import type { Counter, Histogram, MetricsRegistry, MonoMs } from '../../base/index.js';
-import { isPlanOver, openHandOver, type HandOverPhase, type MetaState } from '../../meta/index.js';
+import { isPlanFinished, openHandOver, type HandOverPhase, type MetaState } from '../../meta/index.js';
 import type { HandOverProgress } from './attempt.js';
 
 const PAUSE_SECONDS = [0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
@@ -54,7 +54,7 @@ export class HandOverMetrics {
   poll(state: MetaState, progress: HandOverProgress | null, nowMs: MonoMs): void {
     if (progress !== null) this.count(progress);
     const former = state.plans.find(({ id }) => id === this.watched?.plan);
-    if (former !== undefined && isPlanOver(former)) this.ended(former.kind, former.state).inc();
+    if (former !== undefined && isPlanFinished(former)) this.ended(former.kind, former.state).inc();
     const plan = openHandOver(state);
     if (plan === undefined) return this.forget();
     const { phase } = plan.handOver;

@@ -94,8 +94,12 @@ export function obstacleTo(
 ): string | null {
   if (move.add.some(({ node }) => !isAlive(node))) return downNote(move, { isAlive });
   if (move.add.length === 0 && !isSafeToShrink(stayingOf(move, members), { isAlive })) return UNSAFE_NOTE;
-  const unfit = nodes?.find(({ id, state }) => state !== 'up' && move.add.some(({ node }) => node === id));
-  return unfit === undefined ? null : `node ${unfit.id} is ${unfit.state}, so it can't get replicas`;
+  const unavailable = nodes?.find(
+    ({ id, state }) => state !== 'up' && move.add.some(({ node }) => node === id),
+  );
+  return unavailable === undefined
+    ? null
+    : `node ${unavailable.id} is ${unavailable.state}, so it can't get replicas`;
 }
 
 /** A planned move's first step. New replicas get ids above any that the group has ever used. */

@@ -13,8 +13,8 @@ import {
   encodeAdvance,
   encodePlanAction,
   historyOf,
-  isMoveOver,
-  isPlanOver,
+  isMoveFinished,
+  isPlanFinished,
   membersOf,
   type GroupMembers,
   type MetaState,
@@ -43,7 +43,7 @@ const RETRY_MS_MAX = 8_000;
 /** Delay before retrying a leadership transfer that took too long. */
 const TRANSFER_RETRY_MS = 2_000;
 /** How long a node that a move needs may be down. After that, the move continues without it or is aborted. */
-const PATIENCE_MS = 30_000;
+const NODE_DOWN_MS_MAX = 30_000;
 
 /** This coordinator's state for one move. */
 interface MoveTrack {
@@ -90,7 +90,7 @@ export class PlanDriver {
 
   poll(state: MetaState, nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
-    const open = state.plans.filter((plan) => !isPlanOver(plan) && plan.handOver === undefined);
+    const open = state.plans.filter((plan) => !isPlanFinished(plan) && plan.handOver === undefined);
     if (open.length === 0) {
       if (this.tracks.size > 0) this.forget();
       return;
@@ -101,7 +101,7 @@ export class PlanDriver {
     for (const plan of open) {
       let isOver = true;
       for (const [index, move] of plan.moves.entries()) {
-        if (isMoveOver(move)) continue;
+        if (isMoveFinished(move)) continue;
         isOver = false;
         this.drive(state, plan, index, move, loads, nowMs);
       }
@@ -153,7 +153,7 @@ export class PlanDriver {
     if (obstacle !== null) {
       // While the move waits, nothing else can be planned for its shard, so abort it eventually. A recovery can't use
       // another node, so it keeps waiting.
-      const isGivenUp = !isRecovery && nowMs - (track.downSinceMs ?? nowMs) >= PATIENCE_MS;
+      const isGivenUp = !isRecovery && nowMs - (track.downSinceMs ?? nowMs) >= NODE_DOWN_MS_MAX;
       if (isGivenUp) this.perform(plan, index, move, track, advance('aborted', [], obstacle), nowMs);
       return;
     }
@@ -354,7 +354,7 @@ export class PlanDriver {
       gone,
       isAborting: plan.state === 'aborting',
       isAlive: (node) => this.ports.isAlive(node),
-      isOverdue: sinceMs !== null && nowMs - sinceMs >= PATIENCE_MS,
+      isOverdue: sinceMs !== null && nowMs - sinceMs >= NODE_DOWN_MS_MAX,
     };
   }
 
@@ -490,7 +490,7 @@ class MoveLoads {
   ) {
     for (const plan of plans) {
       for (const [index, move] of plan.moves.entries()) {
-        if (isMoveOver(move) || move.phase === 'cleaning') continue;
+        if (isMoveFinished(move) || move.phase === 'cleaning') continue;
         if (move.phase === 'planned' && !isBeginning(plan, index)) continue;
         for (const node of nodesOf(move)) this.counts.set(node, (this.counts.get(node) ?? 0) + 1);
       }

@@ -5,7 +5,7 @@ import {
   encodeForget,
   groupOn,
   hasEnded,
-  isPlanOver,
+  isPlanFinished,
   refusalToForget,
   refusalToLeave,
   replacementsOf,
@@ -27,7 +27,7 @@ export class DeadNodes {
   /** The absent nodes that can never come back or were replaced, so there is no point in waiting for them. */
   private ended: NodeId[] = [];
 
-  constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'hears' | 'settings'>) {}
+  constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'canReach' | 'settings'>) {}
 
   forget(): void {
     this.absent.clear();
@@ -62,7 +62,7 @@ export class DeadNodes {
   }
 
   private isUnreachableFromMajority(node: NodeId): boolean {
-    const cannotReach = this.present.filter((witness) => !this.ports.hears(witness, node)).length;
+    const cannotReach = this.present.filter((witness) => !this.ports.canReach(witness, node)).length;
     return 2 * cannotReach > this.present.length;
   }
 
@@ -150,7 +150,7 @@ export class NodeForgetter {
         this.isGone(state, id, nowMs) &&
         groupOn(state, id) === null &&
         refusalToLeave(state, id) === null &&
-        !state.plans.some((plan) => plan.node === id && !isPlanOver(plan)),
+        !state.plans.some((plan) => plan.node === id && !isPlanFinished(plan)),
     );
     if (gone === undefined) return;
     this.isAsking = true;

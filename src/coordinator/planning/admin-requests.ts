@@ -6,7 +6,7 @@ import { META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
 import {
   encodeAdmit,
   encodePlanAction,
-  isPlanOver,
+  isPlanFinished,
   membersOf,
   noSuchNode,
   noSuchShard,
@@ -96,7 +96,7 @@ export function commandToAbort(state: MetaState, id: number): Uint8Array | null 
   const plan = state.plans.find((known) => known.id === id);
   if (plan?.state === 'aborting') return null;
   const isLeaving = plan !== undefined && (plan.kind === 'drain' || plan.kind === 'remove');
-  return isLeaving && !isPlanOver(plan) ? encodeAdmit(plan.node) : encodePlanAction(id, 'abort');
+  return isLeaving && !isPlanFinished(plan) ? encodeAdmit(plan.node) : encodePlanAction(id, 'abort');
 }
 
 export function planToRebalance(state: MetaState, facts: NodeFacts): PlanDecision {

@@ -93,7 +93,7 @@ function planSplit(
       `shard ${group} has ${describeSlots(source)}, so the new shard's first slot must be ${allowed}`,
     );
   }
-  const refusal = named.length === 0 ? null : refusalOfNodes(state, facts, named);
+  const refusal = named.length === 0 ? null : nodesRefusal(state, facts, named);
   if (refusal !== null) return { refusal };
 
   // The highest slots are split off first, so that no key moves twice.
@@ -126,7 +126,7 @@ function machineOfNode({ profiles }: MetaState, node: NodeId): string | number {
   return machineOf(profiles.find((profile) => profile.node === node)?.labels, node);
 }
 
-function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly NodeId[]): Refusal | null {
+function nodesRefusal(state: MetaState, facts: NodeFacts, nodes: readonly NodeId[]): Refusal | null {
   const wanted = replicasOfNewShard(state);
   if (nodes.length !== wanted || new Set(nodes).size !== wanted)
     return invalid(`specify ${count(wanted, 'different node')}, one for each replica of the new shard`)

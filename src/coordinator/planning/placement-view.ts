@@ -4,8 +4,8 @@
  */
 import { hasSlots, META_GROUP, must, type GroupId, type NodeId } from '../../base/index.js';
 import {
-  isMoveOver,
-  isPlanOver,
+  isMoveFinished,
+  isPlanFinished,
   membersOf,
   type GroupMembers,
   type MetaNode,
@@ -88,8 +88,8 @@ function afterMove(nodes: readonly NodeId[], { add, drop, staysLearner, phase }:
 export function openMoves(state: MetaState): Map<GroupId, Move> {
   const open = new Map<GroupId, Move>();
   for (const plan of state.plans) {
-    if (isPlanOver(plan)) continue;
-    for (const move of plan.moves) if (!isMoveOver(move)) open.set(move.group, move);
+    if (isPlanFinished(plan)) continue;
+    for (const move of plan.moves) if (!isMoveFinished(move)) open.set(move.group, move);
   }
   return open;
 }

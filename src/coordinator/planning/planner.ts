@@ -5,7 +5,7 @@
  */
 import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../base/index.js';
 import {
-  isPlanOver,
+  isPlanFinished,
   LEADERS_BY_LOAD_ENTRY,
   openHandOver,
   wantedReplicas,
@@ -60,7 +60,7 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
   const meta = metaRelocation(state, nodes);
   if (meta !== null) drafts.add(meta.relocation, meta.staysLearner);
   const plans = drafts.list();
-  const isBusy = plans.length > 0 || state.plans.some((plan) => !isPlanOver(plan));
+  const isBusy = plans.length > 0 || state.plans.some((plan) => !isPlanFinished(plan));
   if (isBusy || !facts.isRebalancing || !facts.areNodesStable) return plans;
   const flapping = flappingNodes(state.plans, facts.nowMs);
   const isAvoided = (node: NodeId): boolean => facts.isAvoided(node) || flapping.includes(node);
@@ -237,7 +237,8 @@ class Drafts {
 /** The newest plan that empties the node. An earlier plan that it replaced may still be undoing its moves. */
 export function leavingPlan(state: MetaState, node: NodeId): Plan | undefined {
   return state.plans.findLast(
-    (plan) => (plan.kind === 'drain' || plan.kind === 'remove') && plan.node === node && !isPlanOver(plan),
+    (plan) =>
+      (plan.kind === 'drain' || plan.kind === 'remove') && plan.node === node && !isPlanFinished(plan),
   );
 }
 

@@ -4,7 +4,7 @@
  *
  *   ticketPark    u32 ticket | u32 shard | u8 database | u64 rank | u32 count | value argument…
  *   ticketLeave   u32 ticket
- *   ticketUpdate  u32 ticket | u8 news | u64 rank | u32 index of a key
+ *   ticketUpdate  u32 ticket | u8 update | u64 rank | u32 index of a key
  *
  * A ticket is a blocked client's place in line (tickets.ts), and its rank is its position. A new ticket has rank 0, and
  * gets its rank from the leader. The arguments are those of the `readiness` read, which checks whether the client can
@@ -15,7 +15,7 @@ import type { Timers } from '../../ports/index.js';
 import type { BusListener, BusTopic, MessageBus } from '../bus/cluster-bus.js';
 
 /**
- * The values of the `news` byte. The numbers are sent on the wire, and must never be reused. After any value except
+ * The values of the `update` byte. The numbers are sent on the wire, and must never be reused. After any value except
  * `parked`, the ticket is no longer waiting in line on the leader.
  */
 export const TicketUpdate = {

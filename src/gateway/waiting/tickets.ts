@@ -114,13 +114,13 @@ export class Tickets implements BusListener {
     const r = this.reader.reset(bytes, start, end);
     const ticket = this.tickets.get(r.u32());
     if (ticket?.node !== from) return;
-    const news = r.u8();
+    const update = r.u8();
     const rank = r.u64();
     ticket.rank ||= rank;
-    ticket.state = news === TicketUpdate.parked ? 'parked' : 'idle';
-    if (news === TicketUpdate.refused) ticket.holder.onTicketLost(false);
-    else if (news !== TicketUpdate.parked)
-      ticket.holder.onWoken(ticket, r.u32(), news === TicketUpdate.failed);
+    ticket.state = update === TicketUpdate.parked ? 'parked' : 'idle';
+    if (update === TicketUpdate.refused) ticket.holder.onTicketLost(false);
+    else if (update !== TicketUpdate.parked)
+      ticket.holder.onWoken(ticket, r.u32(), update === TicketUpdate.failed);
   }
 
   onGap(node: NodeId): void {

@@ -266,8 +266,8 @@ export class WaitQueues implements BusListener {
     }
   }
 
-  private wake(ticket: ParkedTicket, line: Line, news: TicketUpdate): void {
-    this.notify(ticket, news, ticket.lines.indexOf(line));
+  private wake(ticket: ParkedTicket, line: Line, update: TicketUpdate): void {
+    this.notify(ticket, update, ticket.lines.indexOf(line));
     line.claimed += ticket.count;
     const cancel = this.deps.timers.after(CLAIM_MS, () => {
       line.expired++;
@@ -288,11 +288,11 @@ export class WaitQueues implements BusListener {
     shard.update(claim.line);
   }
 
-  private notify(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketUpdate, keyIndex = 0): void {
+  private notify(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, update: TicketUpdate, keyIndex = 0): void {
     const { w } = this;
     w.reset();
     w.u32(to.id);
-    w.u8(news);
+    w.u8(update);
     w.u64(to.rank);
     w.u32(keyIndex);
     this.deps.bus.send(to.node, BusTopic.ticketUpdate, w);

@@ -25,7 +25,7 @@ import {
   stepsForLoad,
   stepsForLookup,
   type Pausable,
-  type RestOfWork,
+  type RemainingWork,
   type WorkBudget,
 } from '../work-budget.js';
 import { UsedKeys } from '../state/key-links.js';
@@ -292,7 +292,7 @@ export class CommandContext implements CollectionHost {
     step: number,
     visit: (c: CommandContext, keyAt: number) => boolean | void,
     finish: (c: CommandContext) => void,
-  ): RestOfWork {
+  ): RemainingWork {
     this.tally = 0;
     if (!this.isShort) return this.forEachKeyPausing(step, visit, finish);
     for (let at = 1; at < this.args.count; at += step) if (visit(this, at) === false) return;
@@ -543,8 +543,8 @@ export class CommandContext implements CollectionHost {
     from: number,
     to: number,
     visit: (c: CommandContext, subject: T, i: number) => boolean | void,
-    finish: (c: CommandContext, subject: T) => RestOfWork,
-  ): RestOfWork {
+    finish: (c: CommandContext, subject: T) => RemainingWork,
+  ): RemainingWork {
     // Whether this method returns a generator must not depend on where a replica pauses, because scripts are charged
     // for each generator.
     if (to - from > SHORT_ARGUMENTS_MAX || !this.isShort)
@@ -558,7 +558,7 @@ export class CommandContext implements CollectionHost {
     from: number,
     to: number,
     visit: (c: CommandContext, subject: T, i: number) => boolean | void,
-    finish: (c: CommandContext, subject: T) => RestOfWork,
+    finish: (c: CommandContext, subject: T) => RemainingWork,
   ): Pausable<void> {
     for (let i = from; i < to && visit(this, subject, i) !== false; i++) if (this.shouldPause()) yield;
     const rest = finish(this, subject);

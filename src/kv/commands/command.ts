@@ -5,7 +5,7 @@
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
 import { KeyUse, type Action, type Grant, type Permissions } from '../acl/index.js';
 import { isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
-import type { RestOfWork } from '../work-budget.js';
+import type { RemainingWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 
 /** What Redis' COMMAND reports about a command. `redis-cli command info NAME` shows the values to use. */
@@ -108,7 +108,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * but only before its first change. Long work returns a generator that yields whenever `c.shouldPause()`.
    * Neither its charges nor whether it returns a generator may depend on where it pauses.
    */
-  readonly run: (c: CommandContext) => RestOfWork;
+  readonly run: (c: CommandContext) => RemainingWork;
 }
 
 /** What a blocking command waits for (waiting.ts). */

@@ -20,7 +20,7 @@ import {
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT, HASH, type Hash } from '../types/members.js';
-import type { RestOfWork } from '../work-budget.js';
+import type { RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
@@ -57,7 +57,7 @@ function putValueOrNil(c: CommandContext, hash: Hash, fieldAt: number): void {
   else putValue(c, hash);
 }
 
-function runHmget(c: CommandContext): RestOfWork {
+function runHmget(c: CommandContext): RemainingWork {
   const hash = c.open(1, HASH);
   putArray(c.out, c.args.count - 2);
   return c.repeat(hash, 2, c.args.count, putValueOrNil, doNothing);
@@ -67,7 +67,7 @@ function doNothing(): void {
   // The result is complete.
 }
 
-function runGetAll(c: CommandContext, putHead: typeof putArray, put: PutMember<Hash>): RestOfWork {
+function runGetAll(c: CommandContext, putHead: typeof putArray, put: PutMember<Hash>): RemainingWork {
   const hash = c.open(1, HASH);
   putHead(c.out, hash.size);
   return putEach(c, hash, put);
@@ -106,7 +106,7 @@ function finishSet(c: CommandContext, hash: Hash): void {
   else putInt(c.out, c.tally);
 }
 
-function runHset(c: CommandContext): RestOfWork {
+function runHset(c: CommandContext): RemainingWork {
   if (c.args.count % 2 !== 0) reject(wrongArityText(c.name));
   return c.repeat(c.open(1, HASH), 1, c.args.count >>> 1, setPair, finishSet);
 }

@@ -20,7 +20,7 @@ import {
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { LIST, type List } from '../types/list.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
@@ -95,7 +95,7 @@ function* popMany(c: CommandContext, list: List, isLeft: boolean, countMax: numb
   removeAtEnd(c, list, isLeft, count);
 }
 
-function runPop(c: CommandContext, isLeft: boolean): RestOfWork {
+function runPop(c: CommandContext, isLeft: boolean): RemainingWork {
   const { args, out } = c;
   if (args.count > 3) reject(wrongArityText(c.name));
   const count = args.count === 3 ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : null;

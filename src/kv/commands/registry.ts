@@ -27,7 +27,7 @@ import {
   REJECTION_STEPS,
   stepsForBytes,
   type Pausable,
-  type RestOfWork,
+  type RemainingWork,
 } from '../work-budget.js';
 import { BITFIELD_COMMANDS } from './bitfield.js';
 import { BITMAP_COMMANDS } from './bitmaps.js';
@@ -175,7 +175,7 @@ function hashName(bytes: Uint8Array, start: number, end: number): number {
  * doesn't have it.
  * @throws ArgumentError, WrongShardError, Refusal before it changes anything; BudgetExceededError
  */
-export function runCommand(c: CommandContext, command: Command | undefined, args: Arguments): RestOfWork {
+export function runCommand(c: CommandContext, command: Command | undefined, args: Arguments): RemainingWork {
   const { state } = c;
   if (command === undefined || command.clusterVersion > state.clusterVersion)
     return putError(c.out, KvError.notServedYet);
@@ -253,8 +253,8 @@ export function runNested(
   c: CommandContext,
   bytes: number,
   out: ByteWriter,
-  run: (c: CommandContext) => RestOfWork,
-): RestOfWork {
+  run: (c: CommandContext) => RemainingWork,
+): RemainingWork {
   const mark = out.length;
   c.out = out;
   c.state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(bytes));

@@ -4,7 +4,7 @@ import { reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import { putArray, putInt, putNil, putSet } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT, SET, type MemberSet } from '../types/members.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
@@ -59,7 +59,7 @@ function putIsMember(c: CommandContext, set: MemberSet, at: number): void {
   putInt(c.out, findArgument(c, set, at) === ABSENT ? 0 : 1);
 }
 
-function runSmismember(c: CommandContext): RestOfWork {
+function runSmismember(c: CommandContext): RemainingWork {
   const set = c.open(1, SET);
   putArray(c.out, c.args.count - 2);
   return c.repeat(set, 2, c.args.count, putIsMember, () => undefined);

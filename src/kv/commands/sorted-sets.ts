@@ -25,7 +25,7 @@ import {
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT } from '../types/members.js';
 import { SORTED_SET, type SortedSet } from '../types/sorted-set.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
@@ -119,7 +119,7 @@ const ADD_OPTIONS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'] as const;
 const Add = { nx: 1, xx: 2, gt: 4, lt: 8, ch: 16, incr: 32 } as const;
 const ADD_BITS = 6;
 
-function runZadd(c: CommandContext, given: number): RestOfWork {
+function runZadd(c: CommandContext, given: number): RemainingWork {
   const { args } = c;
   let options = given;
   let firstAt = 2;
@@ -144,7 +144,7 @@ function checkScore(c: CommandContext, _pairs: number, pair: number): void {
   scoreOfPair(c, pair);
 }
 
-function addPairs(c: CommandContext, pairs: number): RestOfWork {
+function addPairs(c: CommandContext, pairs: number): RemainingWork {
   return c.repeat(c.open(1, SORTED_SET), 0, pairs, addPair, finishAdd);
 }
 
@@ -196,7 +196,7 @@ function putScoreOrNil(c: CommandContext, zset: SortedSet, at: number): void {
   else putScore(c, zset.score);
 }
 
-function runZmscore(c: CommandContext): RestOfWork {
+function runZmscore(c: CommandContext): RemainingWork {
   const zset = c.open(1, SORTED_SET);
   putArray(c.out, c.args.count - 2);
   return c.repeat(zset, 2, c.args.count, putScoreOrNil, () => undefined);
@@ -335,7 +335,7 @@ function select(
   return isReversed ? [zset, to - offset - count, to - offset] : [zset, from + offset, from + offset + count];
 }
 
-function runRange(c: CommandContext, fixed?: Pick<RangeOptions, 'kind' | 'isReversed'>): RestOfWork {
+function runRange(c: CommandContext, fixed?: Pick<RangeOptions, 'kind' | 'isReversed'>): RemainingWork {
   const options = rangeOptionsOf(c.args, 4, false, fixed);
   return putRange(c, ...select(c, 1, options), options.isReversed, options.hasScores);
 }
@@ -367,7 +367,7 @@ function* removeRange(
   c.save(zset, event);
 }
 
-function runRemoveRange(c: CommandContext, kind: RangeKind, event: EventName): RestOfWork {
+function runRemoveRange(c: CommandContext, kind: RangeKind, event: EventName): RemainingWork {
   const range = rangeAt(c, 2, kind);
   const zset = c.open(1, SORTED_SET);
   const [from, to] = range(zset);
@@ -390,7 +390,7 @@ function* pop(
   yield* removeRange(c, zset, from, from + count, isMin ? EventName.zpopmin : EventName.zpopmax);
 }
 
-function runPop(c: CommandContext, isMin: boolean): RestOfWork {
+function runPop(c: CommandContext, isMin: boolean): RemainingWork {
   const { args, out } = c;
   if (args.count > 3) reject(SYNTAX_ERROR);
   const countMax = args.count === 3 ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : 1;

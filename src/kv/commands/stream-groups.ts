@@ -31,7 +31,7 @@ import { chargeOfRecord } from '../table/tree.js';
 import { NAME_BYTES_MAX, type Consumer, type Group, type Pending } from '../types/stream-groups.js';
 import { StreamId } from '../types/stream-id.js';
 import { STREAM, type Stream } from '../types/stream.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import { integerFrom, putArgument, RANDOM, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -441,7 +441,7 @@ function groupOptionsOf(
 }
 
 /** Calls `run` if the stream and the group of a subcommand exist. */
-function withGroup(c: CommandContext, run: (stream: Stream, group: Group) => RestOfWork): RestOfWork {
+function withGroup(c: CommandContext, run: (stream: Stream, group: Group) => RemainingWork): RemainingWork {
   const stream = findStream(c, 2);
   if (stream === null) return putErrorText(c.out, KEY_REQUIRED);
   const group = stream.groups.findGroup(nameAt(c.args, 3));
@@ -463,7 +463,7 @@ function runCreate(c: CommandContext): void {
   putOk(out);
 }
 
-function runSetId(c: CommandContext): RestOfWork {
+function runSetId(c: CommandContext): RemainingWork {
   const { args } = c;
   const { entriesRead } = groupOptionsOf(args, false);
   return withGroup(c, (stream, group) => {

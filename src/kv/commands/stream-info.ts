@@ -13,7 +13,7 @@ import {
 } from '../encoding/result.js';
 import type { Consumer, Group, Ranks } from '../types/stream-groups.js';
 import type { Stream } from '../types/stream.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import { putElement, RANDOM, READS } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -60,7 +60,7 @@ function putFigure(out: ByteWriter, label: string, value: number | null): void {
 function* putRanks(
   c: CommandContext,
   [from, to]: Ranks,
-  put: (rank: number) => RestOfWork,
+  put: (rank: number) => RemainingWork,
   countMax = Infinity,
 ): Pausable<void> {
   const count = Math.min(countMax, to - from);
@@ -144,7 +144,7 @@ function* runPendingRange(c: CommandContext): Pausable<void> {
 
 // XINFO.
 
-function inspect(describe: (c: CommandContext, stream: Stream) => RestOfWork): CommandDefinition['run'] {
+function inspect(describe: (c: CommandContext, stream: Stream) => RemainingWork): CommandDefinition['run'] {
   return (c) => {
     const stream = findStream(c, 2);
     return stream === null ? putError(c.out, KvError.noSuchKey) : describe(c, stream);
@@ -165,7 +165,7 @@ function putProgress(c: CommandContext, stream: Stream, group: Group): void {
   putFigure(c.out, 'lag', stream.lagOf(group));
 }
 
-function describeConsumers(c: CommandContext, { groups }: Stream): RestOfWork {
+function describeConsumers(c: CommandContext, { groups }: Stream): RemainingWork {
   const group = groups.findGroup(nameAt(c.args, 3));
   if (group === null) return putNoGroup(c);
   const nowMs = streamTimeMs(c);
@@ -177,7 +177,7 @@ function describeConsumers(c: CommandContext, { groups }: Stream): RestOfWork {
   });
 }
 
-function describeGroups(c: CommandContext, stream: Stream): RestOfWork {
+function describeGroups(c: CommandContext, stream: Stream): RemainingWork {
   const { groups } = stream;
   return putRanks(c, groups.groupRanks(), (rank) => {
     const group = groups.groupAt(rank);

@@ -32,7 +32,7 @@ import {
 } from '../encoding/result.js';
 import { STRING_TYPE } from '../table/item.js';
 import { STRING_TOO_LONG } from '../resp/error-texts.js';
-import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
+import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,
@@ -248,7 +248,7 @@ function putNextValue(c: CommandContext, keyAt: number): boolean {
 
 const ARRAY_HEAD_BYTES = 5;
 
-function runMget(c: CommandContext): RestOfWork {
+function runMget(c: CommandContext): RemainingWork {
   putArray(c.out, c.args.count - 1);
   return c.forEachKey(1, putNextValue, doNothing);
 }
@@ -257,7 +257,7 @@ function doNothing(): void {
   // The result is complete.
 }
 
-function runMset(c: CommandContext): RestOfWork {
+function runMset(c: CommandContext): RemainingWork {
   for (let at = 2; at < c.args.count; at += 2) c.checkValue(at);
   putOk(c.out);
   return c.forEachKey(2, storePair, doNothing);

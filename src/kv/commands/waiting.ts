@@ -20,7 +20,7 @@ import type { ValueType } from '../types/collection.js';
 import { LIST } from '../types/list.js';
 import { SORTED_SET } from '../types/sorted-set.js';
 import { STREAM } from '../types/stream.js';
-import type { RestOfWork } from '../work-budget.js';
+import type { RemainingWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
 import { findStream, idAt } from './stream-arguments.js';
@@ -96,7 +96,7 @@ function putReadiness(c: CommandContext, keyAt: number): void {
   c.closeCollections();
 }
 
-function runReadiness(c: CommandContext): RestOfWork {
+function runReadiness(c: CommandContext): RemainingWork {
   putArray(c.out, (c.args.count - 1) / READINESS_STEP);
   return c.forEachKey(READINESS_STEP, putReadiness, () => undefined);
 }

@@ -228,7 +228,7 @@ class SamplingEvictor implements Evictor {
     if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.mayEvict(item)) return;
     const i = this.count++;
     if (item.version > this.highestVersion) this.highestVersion = item.version;
-    const score = (this.ranking as Ranking).score(item, this.youthOf(item.version));
+    const score = (this.ranking as Ranking).score(item, this.recencyOf(item.version));
     const charge = chargeOfItem(item);
     this.hashes[i] = item.hash;
     this.versions[i] = item.version;
@@ -242,7 +242,7 @@ class SamplingEvictor implements Evictor {
    * Returns 1 for the newest item, and 1/2 once as many newer items have been added as the shard holds. Adding an item
    * uses two versions: one for the write and one for an eviction.
    */
-  private youthOf(version: number): number {
+  private recencyOf(version: number): number {
     const turnover = 2 * this.source.itemCount;
     return turnover / (turnover + this.highestVersion - version);
   }

@@ -67,10 +67,10 @@ export class FrequencyRanking implements Ranking {
     if (!this.readsAreRemote) this.adaptive.onWrite(hash);
   }
 
-  score(item: Item, youth: number): number {
+  score(item: Item, recency: number): number {
     const { readBonus, evictsOldest } = this.adaptive.parameters;
     const read = item.readCount === 0 ? 0 : readBonus;
-    return this.sketch.estimate(item.hash) + read + AGE_WEIGHT * (evictsOldest ? youth : 1 - youth);
+    return this.sketch.estimate(item.hash) + read + AGE_WEIGHT * (evictsOldest ? recency : 1 - recency);
   }
 
   hotness(hash: number): number {

@@ -16,10 +16,10 @@ export interface Ranking {
   onRead(hash: number, hit: boolean): void;
   onWrite(hash: number, isNew: boolean): void;
   /**
-   * Returns a score in `[0, SCORE_LIMIT)`. Items with the lowest scores are evicted first. `youth` is 1 for an item
+   * Returns a score in `[0, SCORE_LIMIT)`. Items with the lowest scores are evicted first. `recency` is 1 for an item
    * that was just written, and near 0 for an old item.
    */
-  score(item: Item, youth: number): number;
+  score(item: Item, recency: number): number;
   /** How often or recently the key was used, 0 to HOTNESS_MAX, to be sent to other replicas. */
   hotness(hash: number): number;
   learn(hash: number, hotness: number): void;

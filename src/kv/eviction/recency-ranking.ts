@@ -46,9 +46,9 @@ export class RecencyRanking implements Ranking {
   }
 
   /** An item of unknown age counts as least recently used. Among such items, the oldest is evicted first. */
-  score(item: Item, youth: number): number {
+  score(item: Item, recency: number): number {
     const age = this.sketch.age(item.hash);
-    return age >= AGE_MAX ? youth : 1 + ((SCORE_LIMIT - 2) * (AGE_MAX - age)) / AGE_MAX;
+    return age >= AGE_MAX ? recency : 1 + ((SCORE_LIMIT - 2) * (AGE_MAX - age)) / AGE_MAX;
   }
 
   hotness(hash: number): number {

@@ -202,7 +202,7 @@ export class ChangeFeed {
     if (!this.isInHistory(from)) return { kind: 'other_history', newest };
     if (from.version === this.version) return { kind: 'end', next: newest };
 
-    const endOfOut = out.length + bytesMax;
+    const outputEnd = out.length + bytesMax;
     let n = window.count - this.countAfter(from.version);
     let { version } = from;
     do {
@@ -210,7 +210,7 @@ export class ChangeFeed {
         window.kindAt(n) === EventKind.handOver ? this.versionBefore(window.count - n - 1) : version + 1;
       window.write(n, version, out);
       n++;
-    } while (n < window.count && out.length + window.sizeAt(n) <= endOfOut);
+    } while (n < window.count && out.length + window.sizeAt(n) <= outputEnd);
     if (n === window.count) return { kind: 'changes', next: newest, isWhole: true, newest };
     const index = window.indexAt(n - 1);
     const next = { index, term: this.termAt(index), version };

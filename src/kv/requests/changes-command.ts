@@ -193,7 +193,7 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
     event !== null &&
     event.version > state.swapVersion &&
     databases.findVersion(event.hash, event.version, found, (database) =>
-      isOfEvent(database, found, event),
+      isEventKey(database, found, event),
     ) >= 0 &&
     found.type === STRING_TYPE &&
     found.valueEnd - found.valueStart <= VALUE_BYTES_MAX;
@@ -201,7 +201,11 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
   if (hasValue) putValue(out, found.valueBytes, found.valueStart, found.valueEnd);
 }
 
-function isOfEvent(database: number, { keyBytes, keyStart, keyEnd }: StoredItem, event: FeedEvents): boolean {
+function isEventKey(
+  database: number,
+  { keyBytes, keyStart, keyEnd }: StoredItem,
+  event: FeedEvents,
+): boolean {
   return (
     database === event.database &&
     equalBytes(keyBytes, event.keyBytes, keyStart, keyEnd, event.keyStart, event.keyEnd)

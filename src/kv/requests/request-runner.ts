@@ -42,7 +42,7 @@ import {
   BudgetExceededError,
   stepsForBytes,
   type Pausable,
-  type RestOfWork,
+  type RemainingWork,
   type WorkDebt,
 } from '../work-budget.js';
 import { runChanges } from './changes-command.js';
@@ -163,7 +163,7 @@ export class RequestRunner {
     this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
     state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
     state.work.beginSlice(this.sliceSteps);
-    let rest: RestOfWork = undefined;
+    let rest: RemainingWork = undefined;
     try {
       rest = this.run(bytes, start, end, isSkipped);
     } catch (error) {
@@ -185,7 +185,7 @@ export class RequestRunner {
     return this.proceed(this.rest as Pausable<void>);
   }
 
-  private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RestOfWork {
+  private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RemainingWork {
     const { context, state, out } = this;
     const op = readOp(context.reader.reset(bytes, start, end));
     const database = databaseOf(bytes, start);
@@ -292,7 +292,7 @@ export class RequestRunner {
     putFailed(this.out, 'STALE_MAP', '', 0);
   }
 
-  private call(op: number, wantsVersion: boolean): RestOfWork {
+  private call(op: number, wantsVersion: boolean): RemainingWork {
     const { context } = this;
     const args = context.decodedArgs;
     const command = readCall(context.reader, op, args);
@@ -311,13 +311,13 @@ export class RequestRunner {
     const { state, out } = this;
     const { reader } = this.context;
     const operandsAt = reader.position;
-    const isOfNode = ((bytes[start + 1] as number) & HeaderFlag.nodeSession) !== 0;
+    const isNodeSession = ((bytes[start + 1] as number) & HeaderFlag.nodeSession) !== 0;
     const taking = takingOf(bytes, start, end);
     reader.position = start + COMMAND_HEADER_BYTES;
-    if (!state.sessions.admit(reader, state.timestampMs, out, isOfNode, taking !== Taking.nothing))
+    if (!state.sessions.admit(reader, state.timestampMs, out, isNodeSession, taking !== Taking.nothing))
       return false;
     reader.position = operandsAt;
-    if (taking === Taking.pop && isOfNode && (state.rules.redelivers || state.placements.hasQueues)) {
+    if (taking === Taking.pop && isNodeSession && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
         putError(out, KvError.repliesFull);
         return false;

@@ -93,8 +93,8 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
     visited++;
     if (!hasPrefixOf(rule, item)) return false;
     const database = databases.sweptDatabase;
-    const mayGo = !state.placements.isQueue(database) && state.mayChange(database, item);
-    return (mayGo && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+    const mayDelete = !state.placements.isQueue(database) && state.mayChange(database, item);
+    return (mayDelete && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
   const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
     from === null || from.isExhausted || bytes === 0

@@ -39,7 +39,7 @@ import {
 import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
 import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
-import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
+import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
@@ -199,7 +199,7 @@ export class ShardScriptHost implements ScriptHost {
     );
   }
 
-  private readonly run = (c: CommandContext): RestOfWork => {
+  private readonly run = (c: CommandContext): RemainingWork => {
     const { command, args } = this;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
     this.isDraining ||= c.state.isDraining;
@@ -220,7 +220,7 @@ export class ShardScriptHost implements ScriptHost {
     );
   }
 
-  private *finish(rest: RestOfWork, version: RespVersion, reply: ByteWriter): Pausable<void> {
+  private *finish(rest: RemainingWork, version: RespVersion, reply: ByteWriter): Pausable<void> {
     if (rest !== undefined) yield* rest;
     if (this.context.state.work.shouldPause) yield;
     encoder.encode(reply, this.result.buffer, 0, this.result.length, version, this.command.name);

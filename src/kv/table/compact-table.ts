@@ -433,7 +433,7 @@ export class CompactTable implements Table {
     const { duePages } = this;
     let page = duePages.leastMs > nowMs ? -1 : duePages.nextPage(0, nowMs);
     for (let looked = 0; page >= 0 && looked < DUE_ITEMS_MAX && found.length < countMax;) {
-      looked += this.lookForDue(page, nowMs, countMax, found);
+      looked += this.findDue(page, nowMs, countMax, found);
       page = duePages.nextPage(page + 1, nowMs);
     }
     return found;
@@ -445,7 +445,7 @@ export class CompactTable implements Table {
     let page = duePages.nextPage(this.turnPage, nowMs);
     if (page < 0) page = duePages.nextPage(0, nowMs);
     for (let looked = 0; page >= 0 && looked < DUE_ITEMS_MAX; page = duePages.nextPage(page + 1, nowMs))
-      looked += this.lookForDue(page, nowMs, Infinity, found);
+      looked += this.findDue(page, nowMs, Infinity, found);
     this.turnPage = Math.max(0, page);
     return found;
   }
@@ -641,7 +641,7 @@ export class CompactTable implements Table {
    * Adds the page's expired items to `found`, up to a total of `countMax`, and records the page's exact earliest expiry
    * in `duePages`. Returns the page's item count.
    */
-  private lookForDue(page: number, nowMs: number, countMax: number, found: ItemRef[]): number {
+  private findDue(page: number, nowMs: number, countMax: number, found: ItemRef[]): number {
     const { index, store, scratch, hasher } = this;
     index.openPage(page);
     let earliest = Infinity;

@@ -27,7 +27,7 @@ import {
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
-import { ARGUMENT_STEPS, type Pausable, type RestOfWork } from '../work-budget.js';
+import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
 
 const ABSENT = 0;
 /** The cost of reading a nested command's header. */
@@ -74,7 +74,7 @@ export function* runTransaction(
 
   if (!isRead) state.savepoint();
   const mark = out.length;
-  const runNext = (): RestOfWork => {
+  const runNext = (): RemainingWork => {
     const start = reader.position;
     const op = readOp(reader);
     if (buffer[start + 1] !== 0 || routeTagOf(buffer, start) !== 0)

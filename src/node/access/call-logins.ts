@@ -100,7 +100,7 @@ export class CallLogins {
    * Whether a gRPC connection has yet to log in. A password that is still being checked doesn't count as a login.
    * Otherwise, an attacker could keep a connection open by guessing passwords.
    */
-  lacksLogin(caller: Caller): boolean {
+  needsLogin(caller: Caller): boolean {
     for (const login of this.connections.get(caller)?.values() ?? []) {
       if (login instanceof OperationGuard) return false;
     }

@@ -100,7 +100,7 @@ export class Administration {
       nodeId,
       leaderOf: (group) => (unserved.has(group) ? 0 : this.deps.leaderOf(group)),
       isAlive: (node) => liveness.isAlive(node),
-      hears: (witness, node) => view.reachability.hears(witness, node),
+      canReach: (witness, node) => view.reachability.canReach(witness, node),
       coordinator: coordination.coordinator,
       wallMs: ports.clock.wallMs(),
     });
@@ -281,7 +281,7 @@ export interface Observations {
   readonly nodeId: NodeId;
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly isAlive: (node: NodeId) => boolean;
-  readonly hears: (witness: NodeId, node: NodeId) => boolean;
+  readonly canReach: (witness: NodeId, node: NodeId) => boolean;
   readonly wallMs: WallMs;
   readonly coordinator: Coordinator;
 }
@@ -324,7 +324,7 @@ function describeNodes(state: MetaState, shards: readonly ShardInfo[], seen: Obs
       state: stateOf(node, replicas.get(node.id) ?? 0),
       isAlive: node.state !== 'removed' && seen.isAlive(node.id),
       unreachableFrom: members.includes(node.id)
-        ? witnesses.filter((witness) => witness !== node.id && !seen.hears(witness, node.id))
+        ? witnesses.filter((witness) => witness !== node.id && !seen.canReach(witness, node.id))
         : [],
       isFlapping: flapping.includes(node.id),
       addresses: node.addresses,

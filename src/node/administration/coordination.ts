@@ -15,7 +15,7 @@ import {
 } from '../../coordinator/index.js';
 import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
-import { isPlanOver, MetaMachine, type MetaState } from '../../meta/index.js';
+import { isPlanFinished, MetaMachine, type MetaState } from '../../meta/index.js';
 import type { EventRecorder, OrderRequest, ReportedMembers, ShardUsage } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { LogStore } from '../../storage/index.js';
@@ -123,7 +123,7 @@ export class Coordination {
 
   /** The number of unfinished plans, or null if this node isn't the coordinator. */
   get openPlans(): number | null {
-    return this.state()?.plans.filter((plan) => !isPlanOver(plan)).length ?? null;
+    return this.state()?.plans.filter((plan) => !isPlanFinished(plan)).length ?? null;
   }
 
   /** Proposes a command to the meta group. `planId` is the plan that the command affected. */
@@ -161,7 +161,7 @@ export class Coordination {
       propose: (command, done) => this.propose(command, done),
       order: (node, order, done) => this.order(node, order, done),
       isAlive: (node) => liveness.isAlive(node),
-      hears: (witness, node) => view.reachability.hears(witness, node),
+      canReach: (witness, node) => view.reachability.canReach(witness, node),
       leaderOf,
       wallMs: () => clock.wallMs(),
       monoMs: () => clock.monoMs(),

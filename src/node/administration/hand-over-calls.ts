@@ -27,7 +27,7 @@ import { SLOTS_PER_RANGE } from '../../kv/index.js';
 import {
   encodeBeginHandOver,
   handOverProblem,
-  isPlanOver,
+  isPlanFinished,
   placementsOf,
   shardWithId,
   whyHandOversWait,
@@ -217,7 +217,7 @@ export function describeHandOver(
     },
     note: phase === 'waiting' ? (whyHandOversWait(state) ?? '') : note,
     ...{ totalKeys: totalOf(keys), totalBytes: totalOf(bytes), sentKeys: keys, sentBytes: bytes, pausedMs },
-    stalledMs: isPlanOver(plan) ? 0 : coordinator.handOverMetrics.stalledMs,
+    stalledMs: isPlanFinished(plan) ? 0 : coordinator.handOverMetrics.stalledMs,
   };
 }
 

@@ -319,11 +319,11 @@ export class Orders {
     reply(null, { members, isJoint: isJoint(configuration), leader: leaderNode, learners, pausedMs });
   }
 
-  private waitUntil(isOver: () => boolean, patienceMs: number, then: () => void): void {
+  private waitUntil(isOver: () => boolean, timeoutMs: number, then: () => void): void {
     const { clock, timers } = this.deps;
     const sinceMs = clock.monoMs();
     const look = (): void => {
-      if (isOver() || clock.monoMs() - sinceMs >= patienceMs) then();
+      if (isOver() || clock.monoMs() - sinceMs >= timeoutMs) then();
       else timers.after(POLL_MS, look);
     };
     look();

@@ -41,14 +41,14 @@ export class SelfDrain {
    * The time since which this node has needed a drain and all other nodes have been healthy. Null if either condition
    * is false.
    */
-  private dispensableSinceMs: MonoMs | null = null;
+  private removableSinceMs: MonoMs | null = null;
 
   constructor(private readonly deps: SelfDrainDeps) {}
 
   poll(nowMs: MonoMs): void {
     const { nodeId, view, store, clock, logger, administration } = this.deps;
     if (!store.diskFailures.isUnacknowledged(clock.wallMs())) {
-      this.dispensableSinceMs = null;
+      this.removableSinceMs = null;
       return;
     }
     const own = view.state.nodes.find(({ id }) => id === nodeId);
@@ -56,10 +56,10 @@ export class SelfDrain {
       store.acknowledgeDiskFailures();
       return;
     }
-    this.dispensableSinceMs =
-      own?.state === 'up' && this.isDispensable() ? (this.dispensableSinceMs ?? nowMs) : null;
-    if (this.dispensableSinceMs === null || nowMs < this.notBeforeMs) return;
-    if (nowMs - this.dispensableSinceMs < this.position() * TURN_MS) return;
+    this.removableSinceMs =
+      own?.state === 'up' && this.isRemovable() ? (this.removableSinceMs ?? nowMs) : null;
+    if (this.removableSinceMs === null || nowMs < this.notBeforeMs) return;
+    if (nowMs - this.removableSinceMs < this.position() * TURN_MS) return;
     this.notBeforeMs = nowMs + RETRY_MS;
     logger.error('the disk failed its checks again; draining this node');
     const request = { action: 'drain', node: nodeId, dryRun: false, forwarded: false } as const;
@@ -73,7 +73,7 @@ export class SelfDrain {
     return view.state.nodes.filter(({ id, state }) => id < nodeId && state === 'up').length;
   }
 
-  private isDispensable(): boolean {
+  private isRemovable(): boolean {
     const { nodeId, view, liveness } = this.deps;
     const { state } = view;
     const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');

@@ -85,7 +85,7 @@ export class BackupService {
         ? { code: 'UNAVAILABLE', message: `${UNCONFIRMED}; see quorate doctor` }
         : refusalWhileIncomplete(state);
     const refusal =
-      this.refusalOfCluster(request.clusterId) ??
+      this.clusterRefusal(request.clusterId) ??
       (leadingMetaReplica(host, view) === null ? noLeaderOf(META_GROUP) : refusalIn(view.state));
     if (refusal === null) this.taker.take(request, refusalIn, reply);
     else reply(refusal, null);
@@ -157,7 +157,7 @@ export class BackupService {
     });
   }
 
-  private refusalOfCluster(clusterId: string): ControlFailure | null {
+  private clusterRefusal(clusterId: string): ControlFailure | null {
     const own = this.deps.view.state.clusterId;
     return clusterId === own
       ? null
@@ -169,7 +169,7 @@ export class BackupService {
     const replica = shard === META_GROUP ? null : host.replica(shard);
     const message = `node ${host.nodeId} does not serve shard ${shard}`;
     return (
-      this.refusalOfCluster(clusterId) ??
+      this.clusterRefusal(clusterId) ??
       (replica?.servesAnyReads === true ? replica : { code: 'SHARD_NOT_LOCAL', message })
     );
   }

@@ -201,7 +201,7 @@ export class MemberLiveness {
   }
 
   /** The members that this node hasn't received anything from recently. */
-  unheard(): NodeId[] {
+  silentNodes(): NodeId[] {
     const { nodes } = this.deps.view.state;
     return nodes.filter(({ id, state }) => state !== 'removed' && !this.isAlive(id)).map(({ id }) => id);
   }

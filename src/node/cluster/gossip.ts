@@ -58,7 +58,7 @@ export interface GossipDeps {
   /** The nodes to send to, and their addresses. */
   readonly book: Pick<PeerRegistry, 'nodes' | 'changedAddresses' | 'sequence' | 'learn'>;
   /** The members that this node hasn't received anything from recently. */
-  readonly unheard: () => readonly NodeId[];
+  readonly silentNodes: () => readonly NodeId[];
   readonly timers: Timers;
   readonly entropy: Entropy;
   readonly logger: Logger;
@@ -76,7 +76,7 @@ export class Gossip {
   private readonly w = new ByteWriter(1024);
   private cancel: CancelTimer = () => undefined;
   private stopped = false;
-  private readonly knowledge = new Map<NodeId, PeerState>();
+  private readonly peerStates = new Map<NodeId, PeerState>();
   private periods = 0;
   private urgentVersion: MapVersion;
 
@@ -87,13 +87,14 @@ export class Gossip {
   start(): void {
     this.cancel = this.deps.timers.after(PERIOD_MS, () => {
       if (this.stopped) return;
-      const { view, nodeId, bootNumber, unheard } = this.deps;
+      const { view, nodeId, bootNumber, silentNodes } = this.deps;
       const peers = this.deps.book.nodes();
       if (++this.periods % PERIODS_PER_FULL_SYNC === 0) {
-        this.knowledge.clear();
+        this.peerStates.clear();
         view.reachability.retain(new Set([nodeId, ...peers]));
       }
-      if (this.periods >= PERIODS_UNTIL_FIRST_REPORT) view.reachability.report(nodeId, bootNumber, unheard());
+      if (this.periods >= PERIODS_UNTIL_FIRST_REPORT)
+        view.reachability.report(nodeId, bootNumber, silentNodes());
       for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
       if (peers.length > 0) this.sendUpdate(peers[this.deps.entropy.below(peers.length)] as NodeId);
       this.start();
@@ -121,7 +122,7 @@ export class Gossip {
 
   /** Frames in flight were lost, so the peer gets the full state again. */
   onLinkDown(peer: NodeId): void {
-    this.knowledge.delete(peer);
+    this.peerStates.delete(peer);
   }
 
   /** When this node becomes a leader, notifies every node immediately. */
@@ -179,7 +180,7 @@ export class Gossip {
   private sendUpdate(peer: NodeId): void {
     const { peers, view, book } = this.deps;
     const { version, hints, reachability } = view;
-    const known = this.knowledge.get(peer) ?? NOTHING;
+    const known = this.peerStates.get(peer) ?? NOTHING;
     let { cursor } = known;
     if (cursor !== hints.sequence || known.version !== version) {
       this.writer.begin(this.deps.nodeId, version);
@@ -192,7 +193,7 @@ export class Gossip {
       if (!peers.send(peer, 'forward', encodeReachability(this.w, reachability.list()))) return;
     }
     if (known.addresses !== book.sequence && !this.sendAddresses(peer)) return;
-    this.knowledge.set(peer, {
+    this.peerStates.set(peer, {
       cursor,
       version,
       reachability: reachability.sequence,
@@ -202,8 +203,10 @@ export class Gossip {
 
   /** Returns false when the link can't take the frame now. */
   private sendAddresses(peer: NodeId): boolean {
-    const news = this.deps.book.changedAddresses();
-    return news.length === 0 || this.deps.peers.send(peer, 'forward', encodeAddressRecords(this.w, news));
+    const changed = this.deps.book.changedAddresses();
+    return (
+      changed.length === 0 || this.deps.peers.send(peer, 'forward', encodeAddressRecords(this.w, changed))
+    );
   }
 }
 

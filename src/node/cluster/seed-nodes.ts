@@ -29,7 +29,7 @@ export interface SeedNodesDeps {
   readonly clock: Clock;
   readonly addressProblems: AddressProblems;
   /** The members that this node hasn't received anything from recently. */
-  readonly unheard: () => readonly NodeId[];
+  readonly silentNodes: () => readonly NodeId[];
   readonly hasMetaLeader: () => boolean;
   readonly fatal: Fatal;
 }
@@ -60,10 +60,10 @@ export class SeedNodes {
   poll(nowMs: MonoMs): void {
     if (nowMs < this.nextAtMs) return;
     this.nextAtMs = nowMs + ASK_EVERY_MS;
-    const { addressProblems: problems, hasMetaLeader, unheard } = this.deps;
+    const { addressProblems: problems, hasMetaLeader, silentNodes } = this.deps;
     if (!hasMetaLeader())
       for (const address of [...this.addresses, ...this.formerAddress()]) this.ask(address);
-    else if (unheard().length > 0) this.ask(this.addresses[this.turn++ % this.addresses.length] ?? '');
+    else if (silentNodes().length > 0) this.ask(this.addresses[this.turn++ % this.addresses.length] ?? '');
     else for (const address of this.addresses) problems.clear(address);
   }
 

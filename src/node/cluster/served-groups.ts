@@ -36,7 +36,7 @@ export interface ServedGroupsDeps {
   readonly blocked?: () => readonly GroupId[];
   readonly nowMs: () => MonoMs;
   /** A group that has been leaderless for less than this is assumed to be in a normal election. */
-  readonly patienceMs: number;
+  readonly leaderlessGraceMs: number;
 }
 
 export function createServedGroups({
@@ -53,7 +53,7 @@ export function createServedGroups({
     ...deps,
     isAlive: (node) => liveness.isAlive(node, SILENT_MS),
     nowMs: () => clock.monoMs(),
-    patienceMs: LEADERLESS_TIMEOUTS_MAX * raft.electionTicks * raft.tickMs,
+    leaderlessGraceMs: LEADERLESS_TIMEOUTS_MAX * raft.electionTicks * raft.tickMs,
   });
 }
 
@@ -104,7 +104,7 @@ export class ServedGroups {
     const groups = this.leaderless();
     if (groups.length === 0) return groups;
     const nowMs = this.deps.nowMs();
-    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= this.deps.patienceMs;
+    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= this.deps.leaderlessGraceMs;
     return groups.filter((group) => isLong(this.leaderlessSince.get(group) ?? nowMs));
   }
 
@@ -154,7 +154,7 @@ export class ServedGroups {
     const reaches = (node: NodeId): boolean =>
       node === nodeId ||
       heard.includes(node) ||
-      heard.some((between) => view.reachability.hears(between, node));
+      heard.some((between) => view.reachability.canReach(between, node));
     return new Set(members.filter(reaches));
   }
 }

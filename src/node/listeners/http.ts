@@ -1,6 +1,6 @@
 /** What a node serves over HTTP: health checks, metrics, the console and the HTTP API. */
 import { ACTIONS } from '../../access/index.js';
-import { HttpApi, isOwnHost, refusalOfHost, type ApiExposure } from '../../api/index.js';
+import { HttpApi, isOwnHost, hostRefusal, type ApiExposure } from '../../api/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
@@ -73,7 +73,7 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
         request.header('authorization'),
         logins.correlationIdOf(request.header('traceparent')),
         ACTIONS.metrics,
-        (login) => refusalOfHost(request, login, exposure),
+        (login) => hostRefusal(request, login, exposure),
         (failure) => {
           if (failure === null)
             ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));

@@ -48,7 +48,7 @@ export class BigKeys {
   private search: Search | null = null;
   private lastFound: readonly Found[] = [];
   private finishedAtMs: MonoMs = -Infinity;
-  private restsUntilMs: MonoMs = -Infinity;
+  private pausedUntilMs: MonoMs = -Infinity;
   private readonly waiting: { readonly untilMs: MonoMs; readonly done: (result: BigKeysResult) => void }[] =
     [];
   private readonly item = new Item();
@@ -57,7 +57,7 @@ export class BigKeys {
 
   find(done: (result: BigKeysResult) => void): void {
     const nowMs = this.deps.clock.monoMs();
-    if (this.search !== null || nowMs < this.restsUntilMs) {
+    if (this.search !== null || nowMs < this.pausedUntilMs) {
       if (this.search === null || this.waiting.length === WAITING_MAX) done(this.result());
       else this.waiting.push({ untilMs: nowMs + WAIT_MS_MAX, done });
       return;
@@ -82,7 +82,7 @@ export class BigKeys {
       this.search = null;
       this.lastFound = search.found;
       this.finishedAtMs = nowMs;
-      this.restsUntilMs = nowMs + search.keys * REST_MS_PER_KEY;
+      this.pausedUntilMs = nowMs + search.keys * REST_MS_PER_KEY;
     }
     const isDue = ({ untilMs }: { untilMs: MonoMs }): boolean => this.search === null || untilMs <= nowMs;
     for (const { done } of this.waiting.splice(0, this.waiting.filter(isDue).length)) done(this.result());

@@ -72,11 +72,11 @@ export class DebugService {
   }
 
   profile(request: Request<'profile'>, reply: Answered<'profile'>): void {
-    const { isOfHeap, durationMs } = request;
+    const { isHeapProfile, durationMs } = request;
     if (durationMs === 0 || durationMs > PROFILE_MS_MAX)
       return reply(invalid('a profile needs a duration of at most 5 minutes'), null);
     this.atNode('profile', request, durationMs + 4 * CALL_MS, reply, (diagnostics) =>
-      diagnostics.profile(isOfHeap ? 'heap' : 'cpu', durationMs, (problem, gzip) => {
+      diagnostics.profile(isHeapProfile ? 'heap' : 'cpu', durationMs, (problem, gzip) => {
         if (gzip !== null) reply(null, { gzip });
         else reply({ code: 'REFUSED', message: problem ?? 'no profile was recorded' }, null);
       }),

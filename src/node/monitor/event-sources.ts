@@ -87,12 +87,12 @@ export class NodeEvents {
  * How long a node must be silent before it is recorded as down. A node that has just started or joined isn't reachable
  * immediately.
  */
-const PATIENCE_MS = 2000;
+const DOWN_AFTER_MS = 2000;
 
 export interface MemberEventsDeps {
   readonly host: Pick<Host, 'replica'>;
   readonly view: Pick<ClusterView, 'state'>;
-  readonly liveness: Pick<MemberLiveness, 'unheard' | 'isAlive'>;
+  readonly liveness: Pick<MemberLiveness, 'silentNodes' | 'isAlive'>;
   readonly events: EventRecorder;
   /** Whether another node has announced its shutdown and hasn't restarted since. */
   readonly isStopping: (node: NodeId) => boolean;
@@ -129,9 +129,11 @@ export class MemberEvents {
         events.record('node_stopping', stoppingText(node), { node });
       }
     }
-    this.silentSinceMs = new Map(liveness.unheard().map((id) => [id, this.silentSinceMs.get(id) ?? nowMs]));
+    this.silentSinceMs = new Map(
+      liveness.silentNodes().map((id) => [id, this.silentSinceMs.get(id) ?? nowMs]),
+    );
     for (const [node, sinceMs] of this.silentSinceMs) {
-      if (down.has(node) || nowMs - sinceMs < PATIENCE_MS) continue;
+      if (down.has(node) || nowMs - sinceMs < DOWN_AFTER_MS) continue;
       down.add(node);
       events.record('node_down', `node ${node} isn't responding`, { node });
     }

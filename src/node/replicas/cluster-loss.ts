@@ -27,7 +27,7 @@ export interface ClusterLossDeps {
   readonly logger: Logger;
   readonly shutdown: { skipQuorumWait(): void };
   /** The members that this node hasn't received anything from recently. */
-  readonly unheard: () => readonly NodeId[];
+  readonly silentNodes: () => readonly NodeId[];
   /** Called once, with a sentence that explains why. */
   readonly onClusterLost: (why: string) => void;
 }
@@ -44,10 +44,10 @@ export class ClusterLoss {
   }
 
   poll(nowMs: MonoMs): void {
-    const { served, unheard, logger, onClusterLost } = this.deps;
+    const { served, silentNodes, logger, onClusterLost } = this.deps;
     if (this.isOver || nowMs < this.nextAtMs || served.leaderless().length === 0) return;
     this.nextAtMs = nowMs + ASK_EVERY_MS;
-    for (const node of unheard()) this.ask(node);
+    for (const node of silentNodes()) this.ask(node);
     const lost = served.unserved().find((group) => this.isLost(group));
     if (lost === undefined) return;
     this.isOver = true;

@@ -50,7 +50,7 @@ const DIVIDE_MS = 30_000;
 /** Delay between a change and the next reallocation. It is long enough for a new cluster's first reports to arrive. */
 const SOON_MS = 1000;
 /** Reallocation waits no longer than this for a node that doesn't report. */
-const PATIENCE_MS = 10_000;
+const REPORT_WAIT_MS_MAX = 10_000;
 const RETRY_MS = 2000;
 /**
  * For this long after a shard ran short of memory, it counts as under pressure and the coordinator reallocates quickly.
@@ -366,7 +366,8 @@ export class Memory {
   /** Returns null until all nodes have reported or the wait has timed out. */
   private inputsOf(state: MetaState): ShareInputs | null {
     const isComplete = this.deps.view.map.nodes.every(({ id }) => this.limits.has(id));
-    const hasWaited = this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= PATIENCE_MS;
+    const hasWaited =
+      this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= REPORT_WAIT_MS_MAX;
     if (!isComplete && !hasWaited) return null;
     const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
     return { shards: shardsByMachine(state, limits), shares: state.shares, limits, uses: this.uses };

@@ -194,9 +194,9 @@ export interface NodeColdTier extends ColdTierDeps {
 }
 
 /** Deletes files left by an earlier process, so the caller must hold the data directory's lock. */
-export function openColdTier(ports: NodePorts, dataFolder: string, fatal: Fatal): NodeColdTier {
+export function openColdTier(ports: NodePorts, dataDirectory: string, fatal: Fatal): NodeColdTier {
   const { crc32, timers, metrics } = ports;
-  const disk = ports.openColdDisk(`${dataFolder}/cold`);
+  const disk = ports.openColdDisk(`${dataDirectory}/cold`);
   return {
     store: new BufferedColdStore({ disk, crc32, timers, metrics, fatal }),
     counters: {

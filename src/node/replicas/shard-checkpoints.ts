@@ -57,14 +57,14 @@ export interface ShardCheckpointsDeps {
 
 export class ShardCheckpoints {
   private nextCheckMs: MonoMs = 0;
-  private restsUntilMs: MonoMs = 0;
+  private pausedUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: ShardCheckpointsDeps) {}
 
   poll(nowMs: MonoMs): void {
     const { host, intervalMs } = this.deps;
     if (intervalMs === 0) return;
-    if (nowMs >= this.restsUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
+    if (nowMs >= this.pausedUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
     if (nowMs < this.nextCheckMs) return;
     this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
     for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
@@ -79,7 +79,7 @@ export class ShardCheckpoints {
       most = gain;
       best = replica;
     }
-    this.restsUntilMs = nowMs + Math.max(GAIN_CHECK_MS, REST_PER_COST * (best?.checkpoints.costMs ?? 0));
+    this.pausedUntilMs = nowMs + Math.max(GAIN_CHECK_MS, REST_PER_COST * (best?.checkpoints.costMs ?? 0));
     best?.checkpoints.start(true);
   }
 

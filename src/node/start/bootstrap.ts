@@ -49,7 +49,7 @@ const WAITING_MS = 5000;
 /** A server that has been silent for this long is forgotten and no longer called. */
 const FORGET_MS = 60_000;
 /** Maximum number of servers to track. All of them are called and introduced to each other. */
-const HEARD_MAX = 1_000;
+const SERVERS_MAX = 1_000;
 const HELLO_MS = 300;
 const CALL_MS = 2000;
 /** A claim expires after this time, on the assumption that its bootstrap node has died. */
@@ -143,7 +143,7 @@ export class UninitializedNode {
   private note(instance: Instance): void {
     if (instance.instanceId === this.deps.self.instanceId || !isAddress(instance.addresses.grpc)) return;
     if (isInMemory(instance.instanceId) !== this.isInMemory) return;
-    if (this.heard.size >= HEARD_MAX && !this.heard.has(instance.instanceId)) return;
+    if (this.heard.size >= SERVERS_MAX && !this.heard.has(instance.instanceId)) return;
     this.heard.set(instance.instanceId, { instance, atMs: this.deps.clock.monoMs() });
   }
 

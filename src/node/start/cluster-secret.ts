@@ -29,7 +29,7 @@ export class SecretKeeper {
 
   constructor(
     private readonly ports: NodePorts,
-    private readonly folder: string,
+    private readonly directory: string,
     private readonly fatal: Fatal,
   ) {}
 
@@ -37,7 +37,7 @@ export class SecretKeeper {
   load(address: string, membership: Membership | null, then: () => void): void {
     if (this.ports.authenticator === null) return then();
     this.address = address;
-    readSecretFile(this.ports, this.folder, (error, stored) => {
+    readSecretFile(this.ports, this.directory, (error, stored) => {
       if (this.isStopped) return;
       if (error !== null) return this.fatal('disk', 'failed to read the cluster secret', error);
       this.nodeId = membership?.nodeId ?? 0;
@@ -120,7 +120,7 @@ export class SecretKeeper {
   }
 
   private store(secret: ClusterSecret, then: () => void): void {
-    writeSecretFile(this.ports, this.folder, secret, (error) => {
+    writeSecretFile(this.ports, this.directory, secret, (error) => {
       if (this.isStopped) return;
       if (error !== null) return this.fatal('disk', 'failed to write the cluster secret', error);
       if (secret.stage === 'agreed') this.ports.logger.info('this node has the cluster secret');

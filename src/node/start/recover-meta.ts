@@ -56,15 +56,15 @@ export interface MetaRecovery {
 type Done = (error: Error | null, recovery: MetaRecovery | null) => void;
 
 /** With `isDry`, changes nothing and only reports what would be lost. */
-export function recoverMeta(ports: RecoveryPorts, folder: string, isDry: boolean, done: Done): void {
+export function recoverMeta(ports: RecoveryPorts, directory: string, isDry: boolean, done: Done): void {
   // Check first, because opening a directory that doesn't exist would create it.
-  ports.files.readAll(`${folder}/FORMAT`, (formatError, bytes) => {
+  ports.files.readAll(`${directory}/FORMAT`, (formatError, bytes) => {
     if (formatError !== null || bytes === null)
-      return done(formatError ?? refusal(`${folder} isn't a node's data directory`), null);
-    openLogStore({ ...ports, folder, sync: true }, (error, store) => {
+      return done(formatError ?? refusal(`${directory} isn't a node's data directory`), null);
+    openLogStore({ ...ports, directory, sync: true }, (error, store) => {
       if (store === null) done(error, null);
       else
-        recoverIn(ports, folder, store, isDry, (failure, recovery) =>
+        recoverIn(ports, directory, store, isDry, (failure, recovery) =>
           store.close((closeError) => done(failure ?? closeError, recovery)),
         );
     });
@@ -75,12 +75,18 @@ function refusal(message: string): QuorateError {
   return new QuorateError('REFUSED', message);
 }
 
-function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry: boolean, done: Done): void {
+function recoverIn(
+  ports: RecoveryPorts,
+  directory: string,
+  store: LogStore,
+  isDry: boolean,
+  done: Done,
+): void {
   const { groups, values } = store.recovered;
   const stored = values.get(VALUE_MEMBER);
   const group = groups.find((found) => found.group === META_GROUP);
   if (stored === undefined || stored.length === 0)
-    return done(refusal(`${folder} belongs to a node that isn't a member of a cluster`), null);
+    return done(refusal(`${directory} belongs to a node that isn't a member of a cluster`), null);
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
   const holders = state.metaGroup.replicas.map(({ node }) => node);
@@ -128,11 +134,11 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     };
     if (isDry) done(null, recovery);
     else
-      dropBroken(ports, folder, store, group, () =>
+      dropBroken(ports, directory, store, group, () =>
         succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null)),
       );
   };
-  readSecretFile(ports, folder, (error, secret) => {
+  readSecretFile(ports, directory, (error, secret) => {
     if (error !== null) return done(error, null);
     ports.authenticator?.setCredentials({ address: '', nodeId, secret });
     surveyReplicas(ports.controlClient, META_GROUP, others, decide);
@@ -185,12 +191,12 @@ function unknownReplicasOf({ state }: Membership, found: readonly FoundReplica[]
  */
 function dropBroken(
   ports: RecoveryPorts,
-  folder: string,
+  directory: string,
   store: LogStore,
   { checkpoints }: RecoveredGroup,
   done: () => void,
 ): void {
-  const files = openCheckpoints({ ...ports, folder });
+  const files = openCheckpoints({ ...ports, directory });
   const check = (pointer: CheckpointPointer | undefined, left: readonly CheckpointPointer[]): void => {
     if (pointer === undefined) return done();
     const machine = new MetaMachine(() => undefined);

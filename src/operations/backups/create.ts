@@ -187,7 +187,7 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
   for (const id of old) await target.remove(manifestName(id));
   const firstWriting = backupIdAt(newest.beganMs - WRITING_MS_MAX, '');
   const names = [...old, ...unfinishedIds(catalog).filter((each) => each < firstWriting)].flatMap((id) =>
-    (catalog.folders.get(id) ?? []).filter((name) => name !== manifestName(id)),
+    (catalog.directories.get(id) ?? []).filter((name) => name !== manifestName(id)),
   );
   // Remove files concurrently. An archive has thousands of them, and a new archive takes no cuts until they are gone.
   await forEachFile(names, (name) => target.remove(name));

@@ -54,7 +54,7 @@ export function cutsOf(
   const { id } = backup;
   const [missing] = missingFiles(filesOf(backup), catalog.sizes);
   if (missing !== undefined) return { cuts: [], problem: missing };
-  const names = (catalog.folders.get(id) ?? []).filter((name) => !name.endsWith('.tmp'));
+  const names = (catalog.directories.get(id) ?? []).filter((name) => !name.endsWith('.tmp'));
   const fileCounts = new Map<number, number>();
   const later = names.flatMap((name) => {
     const listed = parseCutName(name);
@@ -233,7 +233,7 @@ export async function openCut(
 export async function highestVersionIn(target: Target, catalog: Catalog, chosen: Manifest): Promise<number> {
   const newest = await mapConcurrently(catalog.manifests, async (backup) => {
     // Names sort by cut number. Skip corrupt manifests, so that they don't hide the remaining ones.
-    for (const name of (catalog.folders.get(backup.id) ?? []).toReversed()) {
+    for (const name of (catalog.directories.get(backup.id) ?? []).toReversed()) {
       if (parseCutName(name) === null) continue;
       const manifest = await target.readManifest(name, catalog.sizes.get(name) ?? 0);
       if (manifest !== null && !QuorateError.is(manifest)) return manifest;

@@ -70,7 +70,7 @@ export interface Catalog {
   /** The size of each backup file, by name. */
   readonly sizes: ReadonlyMap<string, number>;
   /** The file names, by backup id. */
-  readonly folders: ReadonlyMap<string, readonly string[]>;
+  readonly directories: ReadonlyMap<string, readonly string[]>;
   /** Each backup's first manifest, oldest first. */
   readonly manifests: readonly Manifest[];
   /** Why a manifest can't be used, by backup id. */
@@ -107,19 +107,19 @@ export class Target {
 
   async catalog(): Promise<Catalog> {
     const sizes = await this.sizes();
-    const folders = new Map<string, string[]>();
+    const directories = new Map<string, string[]>();
     const manifests: Manifest[] = [];
     const unreadable = new Map<string, QuorateError>();
     for (const name of [...sizes.keys()].sort()) {
       const id = backupIdOf(name) ?? '';
-      if (!folders.has(id)) folders.set(id, []);
-      folders.get(id)?.push(name);
+      if (!directories.has(id)) directories.set(id, []);
+      directories.get(id)?.push(name);
       if (name !== manifestName(id)) continue;
       const manifest = await this.readManifest(name, sizes.get(name) ?? 0);
       if (QuorateError.is(manifest)) unreadable.set(id, manifest);
       else if (manifest !== null) manifests.push(manifest);
     }
-    return { sizes, folders, manifests, unreadable };
+    return { sizes, directories, manifests, unreadable };
   }
 
   /** Returns null if another process has just removed the manifest. */
@@ -219,8 +219,8 @@ export function missingFiles(files: readonly BackupFile[], sizes: Catalog['sizes
  * The ids of backups that have files but no manifest. They are in progress, were interrupted, or have lost their
  * manifest.
  */
-export function unfinishedIds({ sizes, folders }: Catalog): string[] {
-  return [...folders.keys()].filter((id) => !sizes.has(manifestName(id)));
+export function unfinishedIds({ sizes, directories }: Catalog): string[] {
+  return [...directories.keys()].filter((id) => !sizes.has(manifestName(id)));
 }
 
 /**

@@ -111,7 +111,7 @@ class RdbFile {
     const rest = Buffer.from(this.reader.finish()).toString('latin1');
     if (rest !== '' && !END_MARKER.test(rest)) throw new MalformedRdb(TRAILING);
     reportSnapshot(this.reader, report);
-    if (this.reader.isOfCluster || this.hasSlotGap())
+    if (this.reader.isFromCluster || this.hasSlotGap())
       report(
         'the file appears to be from one node of a Redis Cluster: import the files of the other primaries with --merge',
         true,

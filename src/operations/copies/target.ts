@@ -133,7 +133,7 @@ export class Target {
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wants(entry.database)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
-    const misfit =
+    const mismatch =
       database >= DATABASES.length
         ? `the database number is above ${DATABASES.length - 1}`
         : key.length > KEY_BYTES_MAX
@@ -141,12 +141,12 @@ export class Target {
           : null;
     const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
     // A collection is counted with its last piece.
-    if (piece?.isLast === false) return misfit === null ? state : null;
+    if (piece?.isLast === false) return mismatch === null ? state : null;
     if (isExpired) this.tally.expired++;
-    if (isExpired || (value === null ? type === undefined : misfit === null)) this.tally.unskip(entry);
-    else if (value !== null) this.tally.skip(entry, misfit ?? '', true);
+    if (isExpired || (value === null ? type === undefined : mismatch === null)) this.tally.unskip(entry);
+    else if (value !== null) this.tally.skip(entry, mismatch ?? '', true);
     else this.tally.skip(entry, problem ?? `type ${type}`, problem !== undefined);
-    if (misfit !== null) return null;
+    if (mismatch !== null) return null;
     return isExpired || value === null ? { database, key, value: null, expiresAtMs } : state;
   }
 

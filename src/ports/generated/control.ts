@@ -1691,10 +1691,10 @@ export interface DeletionRequest {
   /** The Redis command, or for gRPC, the equivalent Redis command. */
   readonly command: string;
   readonly ageMs: number;
-  readonly isOfAllKeys: boolean;
+  readonly isForAllKeys: boolean;
 }
 export const DELETION_REQUEST: pb.JsonMessageType<DeletionRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): DeletionRequest => ({ user: '', address: '', protocol: '', command: '', ageMs: 0, isOfAllKeys: false }),
+  create: (): DeletionRequest => ({ user: '', address: '', protocol: '', command: '', ageMs: 0, isForAllKeys: false }),
   readField(m: pb.Draft<DeletionRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.user = r.expect(tag, 2).text(); return;
@@ -1702,7 +1702,7 @@ export const DELETION_REQUEST: pb.JsonMessageType<DeletionRequest> = /* @__PURE_
       case 3: m.protocol = r.expect(tag, 2).text(); return;
       case 4: m.command = r.expect(tag, 2).text(); return;
       case 5: m.ageMs = r.expect(tag, 0).uint64(); return;
-      case 6: m.isOfAllKeys = r.expect(tag, 0).bool(); return;
+      case 6: m.isForAllKeys = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -1712,9 +1712,9 @@ export const DELETION_REQUEST: pb.JsonMessageType<DeletionRequest> = /* @__PURE_
     pb.writeString(w, 3, m.protocol);
     pb.writeString(w, 4, m.command);
     pb.writeUint64(w, 5, pb.clamp64(m.ageMs));
-    pb.writeBool(w, 6, m.isOfAllKeys);
+    pb.writeBool(w, 6, m.isForAllKeys);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { user: pb.SCALAR_SCHEMAS.string, address: pb.SCALAR_SCHEMAS.string, protocol: pb.SCALAR_SCHEMAS.string, command: pb.SCALAR_SCHEMAS.string, ageMs: pb.SCALAR_SCHEMAS.uint64, isOfAllKeys: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { user: pb.SCALAR_SCHEMAS.string, address: pb.SCALAR_SCHEMAS.string, protocol: pb.SCALAR_SCHEMAS.string, command: pb.SCALAR_SCHEMAS.string, ageMs: pb.SCALAR_SCHEMAS.uint64, isForAllKeys: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface BackupBeginRequest {
@@ -4688,26 +4688,26 @@ export const TRACED_COMMAND: pb.JsonMessageType<TracedCommand> = /* @__PURE__ */
 export interface ProfileRequest {
   readonly node: number;
   /** Record a heap profile, which samples the allocations that stay in memory, instead of a CPU profile. */
-  readonly isOfHeap: boolean;
+  readonly isHeapProfile: boolean;
   /** At most 5 minutes. */
   readonly durationMs: number;
 }
 export const PROFILE_REQUEST: pb.JsonMessageType<ProfileRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): ProfileRequest => ({ node: 0, isOfHeap: false, durationMs: 0 }),
+  create: (): ProfileRequest => ({ node: 0, isHeapProfile: false, durationMs: 0 }),
   readField(m: pb.Draft<ProfileRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
-      case 2: m.isOfHeap = r.expect(tag, 0).bool(); return;
+      case 2: m.isHeapProfile = r.expect(tag, 0).bool(); return;
       case 3: m.durationMs = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<ProfileRequest>) {
     pb.writeUint32(w, 1, pb.clamp32(m.node));
-    pb.writeBool(w, 2, m.isOfHeap);
+    pb.writeBool(w, 2, m.isHeapProfile);
     pb.writeUint32(w, 3, pb.clamp32(m.durationMs));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, isOfHeap: pb.SCALAR_SCHEMAS.bool, durationMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, isHeapProfile: pb.SCALAR_SCHEMAS.bool, durationMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
 export interface ProfileResponse {

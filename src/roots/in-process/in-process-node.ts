@@ -198,10 +198,10 @@ const IN_USE = Symbol.for('quorate.dataDirectoriesInUse');
 const inUse = ((globalThis as { [IN_USE]?: Set<string> })[IN_USE] ??= new Set<string>());
 
 /** Returns the function that frees the directory. Throws REFUSED if it is in use. */
-function claimDataDirectory(folder: string): () => void {
-  const real = withoutLinks(path.resolve(folder));
+function claimDataDirectory(directory: string): () => void {
+  const real = withoutLinks(path.resolve(directory));
   if (inUse.has(real)) {
-    const message = `the data directory ${folder} is in use by another node in this process; stop that node first`;
+    const message = `the data directory ${directory} is in use by another node in this process; stop that node first`;
     throw new QuorateError('REFUSED', message, { reason: 'refused' });
   }
   inUse.add(real);
@@ -209,7 +209,7 @@ function claimDataDirectory(folder: string): () => void {
 }
 
 /** Resolves symbolic links in a path whose last components may not exist yet. */
-function withoutLinks(folder: string): string {
-  if (existsSync(folder)) return realpathSync(folder);
-  return path.join(withoutLinks(path.dirname(folder)), path.basename(folder));
+function withoutLinks(directory: string): string {
+  if (existsSync(directory)) return realpathSync(directory);
+  return path.join(withoutLinks(path.dirname(directory)), path.basename(directory));
 }

@@ -158,7 +158,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
       life.work(done, (opened) =>
         ports.openStore(path, (error, store) => opened(error, store && guardStore(store, life))),
       ),
-    openColdDisk: (folder) => guardColdDisk(ports.openColdDisk(folder), life),
+    openColdDisk: (directory) => guardColdDisk(ports.openColdDisk(directory), life),
     auditFiles: {
       append: (file, lines, done) => life.work(done, (then) => ports.auditFiles.append(file, lines, then)),
     },
@@ -218,12 +218,12 @@ function guardFiles(files: Files, life: Lifetime): Files {
       ),
     readAll: (path, done) => life.work(done, (then) => files.readAll(path, then)),
     readBootId: (done) => life.work(done, (then) => files.readBootId(then)),
-    list: (folder, done) => life.work(done, (then) => files.list(folder, then)),
-    makeFolder: (folder, done) => life.work(done, (then) => files.makeFolder(folder, then)),
+    list: (directory, done) => life.work(done, (then) => files.list(directory, then)),
+    makeDirectory: (directory, done) => life.work(done, (then) => files.makeDirectory(directory, then)),
     rename: (from, to, done) => life.work(done, (then) => files.rename(from, to, then)),
     remove: (path, done) => life.work(done, (then) => files.remove(path, then)),
-    removeFolder: (folder, done) => life.work(done, (then) => files.removeFolder(folder, then)),
-    syncFolder: (folder, done) => life.work(done, (then) => files.syncFolder(folder, then)),
+    removeDirectory: (directory, done) => life.work(done, (then) => files.removeDirectory(directory, then)),
+    syncDirectory: (directory, done) => life.work(done, (then) => files.syncDirectory(directory, then)),
     space: (path, done) => life.work(done, (then) => files.space(path, then)),
   };
 }
@@ -290,7 +290,7 @@ function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
   return {
     ready: () => life.run(handlers.ready, false),
     alive: () => life.run(handlers.alive, false),
-    lacksLogin: (caller) => life.run(() => handlers.lacksLogin(caller), true),
+    needsLogin: (caller) => life.run(() => handlers.needsLogin(caller), true),
     ...(handlers.answerHello && { answerHello: life.guard(handlers.answerHello) }),
     logIn: life.guard((caller, authorization, done) =>
       handlers.logIn(caller, authorization, ({ refusal, control, cache }) =>

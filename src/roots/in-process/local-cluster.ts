@@ -59,7 +59,7 @@ export class LocalCluster implements TestCluster {
   private readonly reserved: ReservedAddresses[] = [];
   private readonly clients: CacheClient[] = [];
   private readonly time = new SkippingClock();
-  private folder: string | null = null;
+  private directory: string | null = null;
   private closing: Promise<void> | null = null;
 
   readonly clock: TestClock = {
@@ -187,7 +187,7 @@ export class LocalCluster implements TestCluster {
     const own = OWN_SETTINGS.find((name) => given.has(name));
     if (own !== undefined)
       throw invalidOption('settings', `${own} can't be set in a test cluster, so omit it`);
-    if (storage === 'disk') this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
+    if (storage === 'disk') this.directory = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
     const memberWith = (id: number): ClusterMember | undefined =>
       this.members.find((member) => member.id === id);
     const memberAt = (address: string): ClusterMember | undefined =>
@@ -198,9 +198,9 @@ export class LocalCluster implements TestCluster {
       // On disk, the last node creates the cluster with all the nodes in its join list. In memory, the nodes bootstrap
       // on their own.
       const own =
-        this.folder === null
+        this.directory === null
           ? { storage, shards, replicas, join: all }
-          : { data: path.join(this.folder, String(i)), join: i === count - 1 ? all.slice(0, -1) : [] };
+          : { data: path.join(this.directory, String(i)), join: i === count - 1 ? all.slice(0, -1) : [] };
       const loaded = readNodeSettings(DEFAULT_SETTINGS, settings, { ...addresses, ...own });
       this.members.push(new ClusterMember(loaded, { clock: this.time.forNodes, log, memberAt, memberWith }));
     }
@@ -242,7 +242,7 @@ export class LocalCluster implements TestCluster {
     await Promise.allSettled(this.clients.map((client) => client.close()));
     await Promise.all(this.members.map((member) => member.kill()));
     await Promise.all(this.reserved.map((reserved) => reserved.release()));
-    if (this.folder !== null) await rm(this.folder, REMOVE_RECURSIVELY);
+    if (this.directory !== null) await rm(this.directory, REMOVE_RECURSIVELY);
     this.checkNoFailure();
   }
 

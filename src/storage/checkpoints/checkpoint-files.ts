@@ -27,7 +27,7 @@ export class CheckpointsInUse {
 
   constructor(private readonly root: string) {}
 
-  folder(group: GroupId): string {
+  directory(group: GroupId): string {
     return `${this.root}/g${group}`;
   }
 

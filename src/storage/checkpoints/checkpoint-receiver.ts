@@ -17,7 +17,7 @@ import { fsyncIncrementally, publish } from './checkpoint-writer.js';
 export interface ReceiverDeps extends ScanDeps {
   readonly files: Files;
   readonly clock: Clock;
-  readonly folder: string;
+  readonly directory: string;
   readonly temporary: string;
   readonly transfer: TransferIdentity;
   /** Called exactly once, when the file is no longer in use. */
@@ -162,8 +162,9 @@ export class FileReceiver implements CheckpointReceiver {
   /** Deletes the file. Errors are ignored, since `prune` deletes leftovers. */
   private drop(error: Error): void {
     this.state = 'ended';
-    const { files, folder, temporary, onEnd } = this.deps;
-    const remove = (): void => files.remove(`${folder}/${temporary}`, () => onEnd({ kind: 'failed', error }));
+    const { files, directory, temporary, onEnd } = this.deps;
+    const remove = (): void =>
+      files.remove(`${directory}/${temporary}`, () => onEnd({ kind: 'failed', error }));
     if (this.isClosed) remove();
     else this.file.close(remove);
   }

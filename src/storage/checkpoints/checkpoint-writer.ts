@@ -32,7 +32,7 @@ export interface WriterDeps {
 }
 
 export interface CheckpointPaths {
-  readonly folder: string;
+  readonly directory: string;
   readonly temporary: string;
   readonly file: string;
 }
@@ -46,7 +46,7 @@ export function writeCheckpoint(
   done: (error: Error | null, bytes: number) => void,
 ): void {
   const { files } = deps;
-  const temporary = `${paths.folder}/${paths.temporary}`;
+  const temporary = `${paths.directory}/${paths.temporary}`;
   files.open(temporary, 'create', (error, file) => {
     if (error || !file) return done(error, 0);
     const body = new BodyWriter(deps, fsyncIncrementally(file), source, (bodyError) =>
@@ -61,11 +61,11 @@ export function writeCheckpoint(
 
 /** Renames a durable temporary file to its final name, and makes the rename durable. */
 export function publish(files: Files, paths: CheckpointPaths, done: Done): void {
-  const { folder, temporary, file } = paths;
+  const { directory, temporary, file } = paths;
   runSteps(
     [
-      (next) => files.rename(`${folder}/${temporary}`, `${folder}/${file}`, next),
-      (next) => files.syncFolder(folder, next),
+      (next) => files.rename(`${directory}/${temporary}`, `${directory}/${file}`, next),
+      (next) => files.syncDirectory(directory, next),
     ],
     done,
   );

@@ -50,8 +50,8 @@ export const SNAPSHOTS_FAILED_HELP = 'Checkpoints that could not be written, loa
 const SIZE_BUCKETS: readonly number[] = [1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10];
 
 export interface CheckpointDeps {
-  /** The data directory. Files are stored in `${folder}/checkpoints`. */
-  readonly folder: string;
+  /** The data directory. Files are stored in `${directory}/checkpoints`. */
+  readonly directory: string;
   readonly files: Files;
   readonly crc32: Crc32;
   readonly compressor: Compressor;
@@ -85,7 +85,7 @@ class FileCheckpoints implements CheckpointStore {
 
   constructor(private readonly deps: CheckpointDeps) {
     const { metrics } = deps;
-    this.inUse = new CheckpointsInUse(`${deps.folder}/checkpoints`);
+    this.inUse = new CheckpointsInUse(`${deps.directory}/checkpoints`);
     this.created = metrics.counter('snapshots_created_total', 'Checkpoints written.');
     this.loaded = metrics.counter('snapshots_loaded_total', 'Checkpoints loaded.');
     this.partialsRemoved = metrics.counter('janitor_removed_total', JANITOR_HELP, { kind: 'snapshot' });
@@ -101,7 +101,7 @@ class FileCheckpoints implements CheckpointStore {
     pace = (): CheckpointPace => 'full',
   ): void {
     const { group, index, term } = meta;
-    const folder = this.inUse.folder(group);
+    const directory = this.inUse.directory(group);
     const file = checkpointName(index, term);
     const temporary = this.inUse.beginTemporary(group);
     this.inUse.beginFile(group, file);
@@ -122,9 +122,9 @@ class FileCheckpoints implements CheckpointStore {
       }
       this.removeIfIdle(group);
     };
-    this.prepareFolder(group, (folderError) => {
-      if (folderError) return end(folderError, 0);
-      writeCheckpoint(deps, { folder, temporary, file }, meta, source, end);
+    this.prepareDirectory(group, (directoryError) => {
+      if (directoryError) return end(directoryError, 0);
+      writeCheckpoint(deps, { directory, temporary, file }, meta, source, end);
     });
   }
 
@@ -183,7 +183,7 @@ class FileCheckpoints implements CheckpointStore {
   private beginReceive(transfer: TransferIdentity, done: Received): void {
     const { deps } = this;
     const { group } = transfer;
-    const folder = this.inUse.folder(group);
+    const directory = this.inUse.directory(group);
     const temporary = partialName(transfer);
     const other = this.inUse.partials.use(group, temporary);
     this.inUse.beginFile(group, checkpointName(transfer.index, transfer.term));
@@ -193,19 +193,19 @@ class FileCheckpoints implements CheckpointStore {
       done(error, null);
     };
     const begin = (): void => {
-      deps.files.open(`${folder}/${temporary}`, 'update', (error, file) => {
+      deps.files.open(`${directory}/${temporary}`, 'update', (error, file) => {
         if (error || !file)
           return fail(error ?? new StorageError('BAD_TRANSFER', 'the file could not be opened'));
         scanPrefix(file, deps, (scanError, prefix) => {
           if (scanError) return closeAfter(file, scanError, () => fail(scanError));
           // A valid prefix that is at least as long as the announced file can't belong to that file.
           const usable = prefix.bytes < transfer.bytes ? prefix : { bytes: 0, crc: 0 };
-          done(null, new FileReceiver({ ...deps, folder, temporary, transfer, onEnd }, file, usable));
+          done(null, new FileReceiver({ ...deps, directory, temporary, transfer, onEnd }, file, usable));
         });
       });
     };
-    this.prepareFolder(group, (folderError) => {
-      if (folderError) return fail(folderError);
+    this.prepareDirectory(group, (directoryError) => {
+      if (directoryError) return fail(directoryError);
       if (other === null) begin();
       else this.removePartial(other, begin);
     });
@@ -235,7 +235,7 @@ class FileCheckpoints implements CheckpointStore {
 
   /** Deletes a partially received file. If that fails, the next `prune` tries again. */
   private removePartial({ group, name }: PartialFile, done: () => void): void {
-    this.deps.files.remove(`${this.inUse.folder(group)}/${name}`, (error) => {
+    this.deps.files.remove(`${this.inUse.directory(group)}/${name}`, (error) => {
       if (error)
         this.deps.logger.warn('failed to delete a partially received checkpoint', {
           group,
@@ -249,10 +249,10 @@ class FileCheckpoints implements CheckpointStore {
 
   prune(group: GroupId, keep: readonly CheckpointPointer[], done: Done): void {
     const { files } = this.deps;
-    const folder = this.inUse.folder(group);
-    files.list(folder, (error, names) => {
+    const directory = this.inUse.directory(group);
+    files.list(directory, (error, names) => {
       if (error) return done(error);
-      this.remove(folder, this.inUse.deletable(group, names, keep, this.deps.clock.monoMs()), done);
+      this.remove(directory, this.inUse.deletable(group, names, keep, this.deps.clock.monoMs()), done);
     });
   }
 
@@ -260,14 +260,14 @@ class FileCheckpoints implements CheckpointStore {
     assert(!this.removals.has(group), `the checkpoints of group ${group} are already being removed`);
     this.removals.set(group, () => {
       this.inUse.forget(group);
-      const folder = this.inUse.folder(group);
+      const directory = this.inUse.directory(group);
       const { files } = this.deps;
-      files.list(folder, (error, names) => {
+      files.list(directory, (error, names) => {
         if (error) return done(error);
         // Remove the directory too. A retired shard's id is never reused, so its directory would otherwise stay
         // forever.
         runSteps(
-          [(next) => this.remove(folder, names, next), (next) => files.removeFolder(folder, next)],
+          [(next) => this.remove(directory, names, next), (next) => files.removeDirectory(directory, next)],
           done,
         );
       });
@@ -282,11 +282,11 @@ class FileCheckpoints implements CheckpointStore {
     remove();
   }
 
-  private remove(folder: string, names: readonly string[], done: Done): void {
+  private remove(directory: string, names: readonly string[], done: Done): void {
     const { files } = this.deps;
     if (names.length === 0) return done(null);
-    const removals = names.map((name) => (next: Done) => files.remove(`${folder}/${name}`, next));
-    runSteps([...removals, (next) => files.syncFolder(folder, next)], done);
+    const removals = names.map((name) => (next: Done) => files.remove(`${directory}/${name}`, next));
+    runSteps([...removals, (next) => files.syncDirectory(directory, next)], done);
   }
 
   private scan(
@@ -311,20 +311,20 @@ class FileCheckpoints implements CheckpointStore {
   }
 
   /** Creates the group's directory and makes its directory entry durable. */
-  private prepareFolder(group: GroupId, done: Done): void {
-    const { files, folder } = this.deps;
+  private prepareDirectory(group: GroupId, done: Done): void {
+    const { files, directory } = this.deps;
     runSteps(
       [
-        (next) => files.makeFolder(this.inUse.folder(group), next),
-        (next) => files.syncFolder(`${folder}/checkpoints`, next),
-        (next) => files.syncFolder(folder, next),
+        (next) => files.makeDirectory(this.inUse.directory(group), next),
+        (next) => files.syncDirectory(`${directory}/checkpoints`, next),
+        (next) => files.syncDirectory(directory, next),
       ],
       done,
     );
   }
 
   private pathOf(group: GroupId, pointer: CheckpointPointer): string {
-    return `${this.inUse.folder(group)}/${pointer.file}`;
+    return `${this.inUse.directory(group)}/${pointer.file}`;
   }
 
   private onFailure(operation: Operation, group: GroupId, index: LogIndex, error: Error): void {

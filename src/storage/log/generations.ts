@@ -25,7 +25,7 @@ import { runSteps, type Step } from '../atomic-file.js';
 import { StorageError } from '../errors.js';
 import type { Run } from './run.js';
 
-const FOLDER_NAME = /^entries-(\d+)$/;
+const DIRECTORY_NAME = /^entries-(\d+)$/;
 /**
  * The bytes added to a LevelDB write batch per event loop turn. Checksumming and copying this much takes about half a
  * millisecond.
@@ -42,7 +42,7 @@ const OPEN_STORES_MAX = 16;
 export const RELOCATION_DELAY_MS = 60_000;
 
 export interface GenerationsDeps {
-  readonly logFolder: string;
+  readonly logDirectory: string;
   readonly openStore: OpenOrderedStore;
   readonly files: Files;
   readonly crc32: Crc32;
@@ -89,9 +89,9 @@ export class Generations {
 
   /** Finds the generations on disk. */
   load(done: Done): void {
-    this.deps.files.list(this.deps.logFolder, (error, names) => {
+    this.deps.files.list(this.deps.logDirectory, (error, names) => {
       for (const name of names) {
-        const number = FOLDER_NAME.exec(name)?.[1];
+        const number = DIRECTORY_NAME.exec(name)?.[1];
         if (number !== undefined) this.generationOf(Number(number));
       }
       done(error);
@@ -137,7 +137,7 @@ export class Generations {
   write(runs: readonly Run[], done: Done): void {
     const [first] = runs;
     if (first === undefined) return done(null);
-    const { crc32, timers, files, logFolder } = this.deps;
+    const { crc32, timers, files, logDirectory } = this.deps;
     const { store: lazy } = this.generationOf(first.generation);
     // Capture the packs now. The runs may be trimmed during the write, but this drain's state refers to all of them.
     const packs = runs.flatMap(({ packs, number, group }) =>
@@ -159,8 +159,8 @@ export class Generations {
       fill();
     };
     const create: Step[] = [
-      (next) => files.makeFolder(lazy.path, next),
-      (next) => files.syncFolder(logFolder, next),
+      (next) => files.makeDirectory(lazy.path, next),
+      (next) => files.syncDirectory(logDirectory, next),
     ];
     runSteps([...(first.number === 1 ? create : []), (next) => lazy.use(fillAndWrite, next)], done);
   }
@@ -187,7 +187,10 @@ export class Generations {
   remove(generation: Generation, done: Done): void {
     if (!this.all.delete(generation.number)) return done(null);
     const { store } = generation;
-    runSteps([(next) => store.close(next), (next) => this.deps.files.removeFolder(store.path, next)], done);
+    runSteps(
+      [(next) => store.close(next), (next) => this.deps.files.removeDirectory(store.path, next)],
+      done,
+    );
   }
 
   /**
@@ -329,7 +332,7 @@ export class Generations {
   private generationOf(number: number): Generation {
     let generation = this.all.get(number);
     if (generation === undefined) {
-      const path = `${this.deps.logFolder}/entries-${String(number).padStart(6, '0')}`;
+      const path = `${this.deps.logDirectory}/entries-${String(number).padStart(6, '0')}`;
       generation = new Generation(number, new LazyStore(this.deps, path, this.openStores));
       this.all.set(number, generation);
       this.lastNumber = Math.max(this.lastNumber, number);

@@ -27,7 +27,7 @@ const PAGE_BYTES = 4096;
 
 export interface JournalDeps {
   /** The log directory. */
-  readonly logFolder: string;
+  readonly logDirectory: string;
   readonly files: Files;
   readonly crc32: Crc32;
   readonly entropy: Entropy;
@@ -43,11 +43,11 @@ export interface JournalFound {
 }
 
 export function readJournal(
-  { files, logFolder, crc32 }: JournalDeps,
+  { files, logDirectory, crc32 }: JournalDeps,
   drained: BatchNumber,
   done: (error: Error | null, found: JournalFound) => void,
 ): void {
-  files.readAll(`${logFolder}/${FILE_NAME}`, (error, file) => {
+  files.readAll(`${logDirectory}/${FILE_NAME}`, (error, file) => {
     const header = file && decodeJournalHeader(file, crc32);
     done(error, { header, batches: file && header ? findJournalBatches(file, header, drained, crc32) : [] });
   });
@@ -83,18 +83,18 @@ export class Journal {
 
   /** Opens the file for writing. */
   open(done: Done): void {
-    const { files, logFolder, crc32, sync } = this.deps;
+    const { files, logDirectory, crc32, sync } = this.deps;
     const open: Done = (createError) => {
       if (createError) return done(createError);
-      files.open(`${logFolder}/${FILE_NAME}`, sync ? 'synced' : 'update', (error, file) => {
+      files.open(`${logDirectory}/${FILE_NAME}`, sync ? 'synced' : 'update', (error, file) => {
         this.file = file;
         done(error);
       });
     };
     // If the process that created the file was killed, the directory entry may not be durable yet.
-    if (this.found) return files.syncFolder(logFolder, open);
+    if (this.found) return files.syncDirectory(logDirectory, open);
     const write = writeByPage.bind(null, encodeJournalFile(this.header, crc32));
-    writeAtomically(files, logFolder, FILE_NAME, write, open, 'private');
+    writeAtomically(files, logDirectory, FILE_NAME, write, open, 'private');
   }
 
   hasRoomFor(batch: JournalBatchWriter): boolean {

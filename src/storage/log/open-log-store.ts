@@ -36,7 +36,7 @@ import { readWatermark, Watermark, type WatermarkFound } from './watermark.js';
 
 export interface LogStoreDeps {
   /** The data directory, which contains FORMAT, WATERMARK and `log/`. */
-  readonly folder: string;
+  readonly directory: string;
   readonly openStore: OpenOrderedStore;
   readonly logSizes: LogSizes;
   readonly files: Files;
@@ -62,7 +62,7 @@ export function openLogStore(
 }
 
 class Opening {
-  private readonly deps: LogStoreDeps & { readonly logFolder: string };
+  private readonly deps: LogStoreDeps & { readonly logDirectory: string };
   private readonly generations: Generations;
   /** Closes what has been opened so far. These closures must not capture `this`, which holds the journal's contents. */
   private readonly closers: Step[] = [];
@@ -79,33 +79,33 @@ class Opening {
   private log!: NodeLogStore;
 
   constructor(deps: LogStoreDeps) {
-    this.deps = { ...deps, logFolder: `${deps.folder}/log` };
+    this.deps = { ...deps, logDirectory: `${deps.directory}/log` };
     this.generations = new Generations(this.deps);
   }
 
   run(done: (error: Error | null, store: LogStore | null) => void): void {
     const { deps } = this;
-    const { files, folder, logFolder, versions = KNOWN_VERSIONS } = deps;
-    const slash = folder.lastIndexOf('/');
-    const parent = slash < 0 ? '.' : slash === 0 ? '/' : folder.slice(0, slash);
+    const { files, directory, logDirectory, versions = KNOWN_VERSIONS } = deps;
+    const slash = directory.lastIndexOf('/');
+    const parent = slash < 0 ? '.' : slash === 0 ? '/' : directory.slice(0, slash);
     // A new directory's entry must be durable too, or a power loss could remove the directory.
-    const makeFolders: Step[] = [
-      (next) => files.makeFolder(`${logFolder}/state`, next),
-      (next) => files.syncFolder(logFolder, next),
-      (next) => files.syncFolder(folder, next),
-      (next) => files.syncFolder(parent, next),
+    const makeDirectories: Step[] = [
+      (next) => files.makeDirectory(`${logDirectory}/state`, next),
+      (next) => files.syncDirectory(logDirectory, next),
+      (next) => files.syncDirectory(directory, next),
+      (next) => files.syncDirectory(parent, next),
     ];
     const steps: Step[] = [
       (next) =>
         checkFormat(
           files,
-          folder,
+          directory,
           versions,
           keeping((present) => (this.hasFormat = present), next),
         ),
-      (next) => runSteps(this.hasFormat ? [] : makeFolders, next),
+      (next) => runSteps(this.hasFormat ? [] : makeDirectories, next),
       (next) => this.openState(next),
-      (next) => (this.hasFormat ? next(null) : writeFormat(files, folder, versions.min, next)),
+      (next) => (this.hasFormat ? next(null) : writeFormat(files, directory, versions.min, next)),
       (next) => this.state.load(keeping((found) => (this.stateFound = found), next)),
       (next) =>
         readWatermark(
@@ -122,7 +122,7 @@ class Opening {
       (next) => this.recover(next),
       (next) => this.generations.removeOrphans(next),
       // The subdirectories may have been removed even though FORMAT exists.
-      (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeFolders : [], next),
+      (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeDirectories : [], next),
       (next) => this.startLog(next),
       (next) => this.journal.open(next),
       (next) => this.openWatermark(next),
@@ -133,7 +133,7 @@ class Opening {
   }
 
   private openState(done: Done): void {
-    this.deps.openStore(`${this.deps.logFolder}/state`, (error, store) => {
+    this.deps.openStore(`${this.deps.logDirectory}/state`, (error, store) => {
       if (store !== null) {
         this.state = new StateStore(store, this.deps.crc32);
         this.closers.push(store.close.bind(store), this.generations.close.bind(this.generations));

@@ -32,22 +32,22 @@ export type WatermarkFound =
   | { readonly kind: 'batch'; readonly batch: BatchNumber; readonly slot: number };
 
 export interface WatermarkDeps {
-  readonly folder: string;
+  readonly directory: string;
   readonly files: Files;
   readonly crc32: Crc32;
   readonly clock: Clock;
   readonly timers: Timers;
 }
 
-function watermarkPath(folder: string): string {
-  return `${folder}/WATERMARK`;
+function watermarkPath(directory: string): string {
+  return `${directory}/WATERMARK`;
 }
 
 export function readWatermark(
   deps: WatermarkDeps,
   done: (error: Error | null, found: WatermarkFound) => void,
 ): void {
-  deps.files.readAll(watermarkPath(deps.folder), (error, bytes) => {
+  deps.files.readAll(watermarkPath(deps.directory), (error, bytes) => {
     if (error || bytes === null) return done(error, { kind: 'absent' });
     let found: WatermarkFound = { kind: 'damaged' };
     for (let slot = 0; slot < SLOTS; slot++) {
@@ -88,7 +88,7 @@ export class Watermark {
     batch: BatchNumber,
     done: (error: Error | null, watermark: Watermark | null) => void,
   ): void {
-    deps.files.open(watermarkPath(deps.folder), 'update', (error, file) => {
+    deps.files.open(watermarkPath(deps.directory), 'update', (error, file) => {
       if (error || !file) return done(error, null);
       const isValid = found.kind === 'batch';
       const first = isValid ? found.batch : batch;
@@ -100,7 +100,7 @@ export class Watermark {
       // If the last process was killed, the file's content may not be durable yet.
       const makeDurable: Step[] = [
         (next) => file.sync(next),
-        (next) => deps.files.syncFolder(deps.folder, next),
+        (next) => deps.files.syncDirectory(deps.directory, next),
       ];
       runSteps(isValid ? makeDurable : [...fill, ...makeDurable], (stepError) => {
         if (stepError) return file.close(() => done(stepError, null));

@@ -44,7 +44,7 @@ it('the documented steps restore a prefix and a whole cluster; a killed restore 
 
   for (const line of lines) {
     if (!line.startsWith('quorate ')) {
-      expect(spawnSync('sh', ['-c', line], { cwd: sandbox.folder }).status, line).toBe(0);
+      expect(spawnSync('sh', ['-c', line], { cwd: sandbox.directory }).status, line).toBe(0);
       continue;
     }
     const words = line.replace('10.0.1.1:7600', fresh.grpc).split(' ').slice(1);

@@ -110,7 +110,7 @@ describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => 
       `-s3.localSocket=${sandbox.path('s3.sock')}`,
       ...PORT_FLAGS.map((flag, i) => `${flag}=${ports[i]}`),
     ];
-    const server = spawn('weed', words, { cwd: sandbox.folder, stdio: 'ignore' });
+    const server = spawn('weed', words, { cwd: sandbox.directory, stdio: 'ignore' });
     sandbox.alsoKill(server.pid as number);
     vi.stubEnv('AWS_ENDPOINT_URL', `http://127.0.0.1:${ports[PORT_FLAGS.indexOf('-s3.port')]}`);
     vi.stubEnv('AWS_REGION', 'us-east-1');

@@ -29,7 +29,7 @@ it('follow a node through a kill, and end up with the same data as the node', as
   await untilReady(node, 'the node is ready');
   const readers = new FeedReaders(
     () => [1, 2],
-    () => [node.folder],
+    () => [node.directory],
     new Prng(1),
   );
   let isOver = false;
@@ -51,7 +51,7 @@ it('follow a node through a kill, and end up with the same data as the node', as
 });
 
 it('reject a feed that skips an event', async () => {
-  const folder = sandbox.path('liar');
+  const directory = sandbox.path('liar');
   // Kind, name, database, version and hash, without a key: event 2 flushed everything.
   const events = Buffer.alloc(17);
   events.writeUInt8(6);
@@ -66,8 +66,8 @@ it('reject a feed that skips an event', async () => {
   const server = net.createServer((socket) => {
     socket.once('data', () => socket.write(`${JSON.stringify(response)}\n`));
   });
-  await new Promise<void>((resolve) => server.listen(feedSocketPath(folder), resolve));
-  const reader = new FeedReaderOfShard(1, () => [folder], new Prng(1));
+  await new Promise<void>((resolve) => server.listen(feedSocketPath(directory), resolve));
+  const reader = new FeedReaderOfShard(1, () => [directory], new Prng(1));
   await reader.run(() => false);
   server.close();
   expect(reader.violation).toBe('at event 0: event 2 followed event 0');

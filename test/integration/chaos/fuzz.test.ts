@@ -15,7 +15,7 @@ import { recordPeer } from '../../fuzz/peer-inputs.js';
 import { recordResp } from '../../fuzz/resp-inputs.js';
 
 /** A short timeout, for tests that wait for something that never happens. */
-const IMPATIENT = { ...LIMITS, patienceMs: 200 };
+const SHORT_TIMEOUT = { ...LIMITS, timeoutMs: 200 };
 
 const cluster = new FuzzedCluster();
 let sources: Record<'resp' | 'grpc' | 'http' | 'peer', InputSource>;
@@ -73,7 +73,7 @@ it('finds memory and sockets that a node keeps', async () => {
     /^growth: .* has grown by/,
   );
   const others = await Promise.all(Array.from({ length: 30 }, open));
-  await expect(fuzzer.checkGrowth(IMPATIENT)).rejects.toThrow(/^growth: .* more sockets/);
+  await expect(fuzzer.checkGrowth(SHORT_TIMEOUT)).rejects.toThrow(/^growth: .* more sockets/);
   for (const client of [holder, ...others]) client.close();
 });
 
@@ -91,7 +91,7 @@ it('finds an effect on another connection', async () => {
 
 it('detects a node that hangs, and a node that has exited', async () => {
   cluster.target.running?.process.kill('SIGSTOP');
-  await expect(fuzzer.playRound(sources.http, 1, IMPATIENT)).rejects.toThrow(/^hang/);
+  await expect(fuzzer.playRound(sources.http, 1, SHORT_TIMEOUT)).rejects.toThrow(/^hang/);
   await cluster.target.kill();
   await expect(fuzzer.playRound(sources.http, 1)).rejects.toThrow(/^crash/);
 });

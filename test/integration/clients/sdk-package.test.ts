@@ -60,7 +60,7 @@ const USED = { code: 0, out: 'v\ntrue UNAVAILABLE true\n', err: '' };
 const importing = (name: string): string => `import { connect, QuorateError } from '${name}';\n${USE}`;
 const requiring = (name: string): string => `const { connect, QuorateError } = require('${name}');\n${USE}`;
 
-let folder = '';
+let directory = '';
 let cluster: TestCluster | undefined;
 /** The project directories. */
 let withClient = '';
@@ -87,7 +87,7 @@ async function runJest(context: TestContext, project: string, file: string, text
     text,
     JEST,
     '--testTimeout=120000',
-    `--cacheDirectory=${folder}/jest`,
+    `--cacheDirectory=${directory}/jest`,
   );
   expect(err).toMatch(/^Tests: +1 passed, 1 total$/m);
   expect(err).not.toContain('did not exit');
@@ -103,7 +103,7 @@ async function pack(clone: string, what: string): Promise<string> {
 
 /** Creates a project with the packages from these archives, and links to their dependencies. */
 async function install(name: string, archives: Readonly<Record<string, string>>): Promise<string> {
-  const project = path.join(folder, name);
+  const project = path.join(directory, name);
   if (IS_RELEASE_TEST) {
     installInNewProject(project, ...Object.values(archives));
     return project;
@@ -125,7 +125,7 @@ function link(project: string, name: string): void {
 }
 
 async function packInFreshClone(): Promise<{ client: string; server: string }> {
-  const clone = path.join(folder, 'clone');
+  const clone = path.join(directory, 'clone');
   for (const file of [
     ...manifestOf('.').files.filter((name) => !/^(dist\/|deploy\/|!)/.test(name)),
     ...[
@@ -148,7 +148,7 @@ async function packInFreshClone(): Promise<{ client: string; server: string }> {
 }
 
 beforeAll(async () => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
+  directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
   const archives = IS_RELEASE_TEST ? ARTIFACTS : await packInFreshClone();
   const client = { '@quorate/client': archives.client };
   withClient = await install('with-client', client);
@@ -159,7 +159,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await cluster?.close();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 /** Returns a page's programs, each with its heading and its documented output. */
@@ -212,10 +212,10 @@ describe('@quorate/client', () => {
         minify: true,
         platform: 'node',
         format,
-        outfile: path.join(folder, file),
+        outfile: path.join(directory, file),
       });
       expect(warnings).toEqual([]);
-      expect(await run(folder, process.execPath, file)).toEqual(USED);
+      expect(await run(directory, process.execPath, file)).toEqual(USED);
     },
   );
 

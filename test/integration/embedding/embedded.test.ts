@@ -19,24 +19,24 @@ import { skipWithout } from '../../support/platforms/features.js';
 
 const AS_STRING = { as: 'string' } as const;
 
-let folder = '';
+let directory = '';
 let nodes: EmbeddedNode[] = [];
 let log: LogEntry[] = [];
 
 beforeEach(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-embedded-'));
+  directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-embedded-'));
   nodes = [];
   log = [];
 });
 afterEach(async () => {
   vi.restoreAllMocks();
   await Promise.all(nodes.map((node) => node.stop()));
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 async function start({ settings, ...options }: Partial<StartNodeOptions> = {}): Promise<EmbeddedNode> {
   const node = await startNode({
-    dataDir: path.join(folder, 'data'),
+    dataDir: path.join(directory, 'data'),
     settings: { shards: 2, disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 }, ...settings },
     client: { deadline: '60s' },
     deadline: '60s',
@@ -64,7 +64,7 @@ it('listens on the configured addresses, and does not interfere with the process
   });
   expect((await fetch(`${node.httpUrl}/readyz`)).status).toBe(200);
   expect(stateOfProcess()).toEqual(before);
-  await expect(start({ dataDir: path.join(folder, 'other'), settings: { http } })).rejects.toMatchObject({
+  await expect(start({ dataDir: path.join(directory, 'other'), settings: { http } })).rejects.toMatchObject({
     code: 'UNAVAILABLE',
     details: { reason: 'port_in_use' },
   });
@@ -82,8 +82,8 @@ it('finishes the calls in flight before it stops', async () => {
 
 it('refuses a data directory that is in use, even under another path, and does not disturb its node', async () => {
   const { client } = await start();
-  symlinkSync(folder, path.join(folder, 'link'), 'junction');
-  for (const dataDir of [path.join(folder, 'data'), path.join(folder, 'link', 'data')]) {
+  symlinkSync(directory, path.join(directory, 'link'), 'junction');
+  for (const dataDir of [path.join(directory, 'data'), path.join(directory, 'link', 'data')]) {
     await expect(start({ dataDir })).rejects.toMatchObject({
       code: 'REFUSED',
       message: expect.stringContaining('is in use by another node in this process') as string,
@@ -95,7 +95,7 @@ it('refuses a data directory that is in use, even under another path, and does n
 it('notifies the application when its data directory is gone', async (context) => {
   skipWithout('renaming files and directories that are in use', context);
   const node = await start();
-  renameSync(path.join(folder, 'data'), path.join(folder, 'moved'));
+  renameSync(path.join(directory, 'data'), path.join(directory, 'moved'));
   expect(await node.ended).toMatchObject({ code: 'UNAVAILABLE', details: { reason: 'disk' } });
   expect(log.filter(({ event }) => event === 'fatal')).toHaveLength(1);
   await expect(fetch(`${node.httpUrl}/healthz`)).rejects.toThrow();

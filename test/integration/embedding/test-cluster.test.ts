@@ -177,13 +177,13 @@ describe('testCluster', () => {
     const cluster = await testCluster({ ...PATIENT, nodes: 2, shards: 4 });
     const cache = await cluster.connect(PATIENT);
     await cache.set('k', 'v');
-    const folder =
+    const directory =
       openFiles()
         .map((file) => /^.*\/quorate-test-[^/]+/.exec(file)?.[0])
         .find(Boolean) ?? '';
-    expect(existsSync(folder)).toBe(true);
+    expect(existsSync(directory)).toBe(true);
     await cluster[Symbol.asyncDispose]();
-    expect(existsSync(folder)).toBe(false);
+    expect(existsSync(directory)).toBe(false);
     await expect
       .poll(() => openFiles().filter((file) => !before.includes(file)), { timeout: 60_000 })
       .toEqual([]);

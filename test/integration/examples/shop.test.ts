@@ -21,7 +21,7 @@ const FAULTS = {
   limit: ['shop-orders:${user}', 'shop-orders:${user}:${process.pid}'],
 } as const;
 
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-shop-'));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-shop-'));
 let cluster: TestCluster;
 
 beforeAll(async () => {
@@ -29,7 +29,7 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
   await cluster.close();
 });
 
@@ -75,9 +75,9 @@ it('the commands in the README print the documented output', async (context) => 
   const out = [...script.matchAll(/# (.*\n)/g)].map(([, line]) => line).join('');
   expect(out).not.toBe('');
   const commands = script.replace(/127\.0\.0\.1:800([12])/g, (_all, last) => (last === '1' ? first : second));
-  mkdirSync(path.join(folder, 'data'));
+  mkdirSync(path.join(directory, 'data'));
   const env = { ...process.env, no_proxy: '*' };
-  expect(await new Running(spawn('sh', ['-c', commands], { cwd: folder, env })).ended).toEqual({
+  expect(await new Running(spawn('sh', ['-c', commands], { cwd: directory, env })).ended).toEqual({
     code: 0,
     out,
     err: '',
@@ -114,7 +114,7 @@ it('the database rejects a lock holder once a later holder has read the row', as
 });
 
 it('the checker detects each kind of planted fault', async () => {
-  const shop = path.join(folder, 'faulty');
+  const shop = path.join(directory, 'faulty');
   cpSync('examples/shop', shop, { recursive: true });
   mkdirSync(path.join(shop, 'node_modules'));
   symlinkSync(path.resolve('.'), path.join(shop, 'node_modules/quorate'));

@@ -274,7 +274,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await run('del "my list"');
     await answer('Run');
     await see('(integer) 1');
-    const auditFile = `${nodes[0]?.folder}/audit/data.jsonl`;
+    const auditFile = `${nodes[0]?.directory}/audit/data.jsonl`;
     await until(
       () => existsSync(auditFile) && /"protocol":"http","action":"del"/.test(readFileSync(auditFile, 'utf8')),
       'the command is in the audit trail',

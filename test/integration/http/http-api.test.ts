@@ -270,12 +270,12 @@ describe('data', () => {
   it('G8 is downloaded as an archive that tar unpacks, and the command line verifies', async (context) => {
     skipWithout('GNU tar', context);
     const { body: archive } = await api.call<Buffer>('backup');
-    const folder = sandbox.path('unpacked');
-    mkdirSync(folder);
-    const names = execFileSync('tar', ['xv', '-C', folder], { input: archive }).toString();
+    const directory = sandbox.path('unpacked');
+    mkdirSync(directory);
+    const names = execFileSync('tar', ['xv', '-C', directory], { input: archive }).toString();
     expect(names).toMatch(/\/manifest\.json\n$/);
-    expect((await sandbox.run('backup', 'verify', folder)).code).toBe(0);
-    expect((await other.call('lastBackup')).body).toMatchObject({ last: { id: readdirSync(folder)[0] } });
+    expect((await sandbox.run('backup', 'verify', directory)).code).toBe(0);
+    expect((await other.call('lastBackup')).body).toMatchObject({ last: { id: readdirSync(directory)[0] } });
     expect((await fetch(urlOf(0, '/v1/admin/backup'), { method: 'HEAD' })).status).toBe(405);
 
     expect(await other.call('restore', { body: archive })).toMatchObject(failure(409, 'REFUSED'));
@@ -290,7 +290,7 @@ describe('data', () => {
       });
       expect(large.equals(await valueOf(`copy${i}:large`))).toBe(true);
     }
-    expect(readdirSync(nodes[1]?.folder ?? '').filter((name) => name.startsWith('upload'))).toEqual([]);
+    expect(readdirSync(nodes[1]?.directory ?? '').filter((name) => name.startsWith('upload'))).toEqual([]);
     expect((await api.call('abortRestore')).body).toEqual({ aborted: null });
   });
 
@@ -409,7 +409,7 @@ describe('access', () => {
     });
     const recorded = /"user":"root"[^\n]*"protocol":"http","action":"users\|removeUser"/;
     await until(
-      () => recorded.test(readFileSync(`${nodes[0]?.folder}/audit/admin.jsonl`, 'utf8')),
+      () => recorded.test(readFileSync(`${nodes[0]?.directory}/audit/admin.jsonl`, 'utf8')),
       'the audit trail has it',
     );
   });

@@ -59,12 +59,12 @@ it.each(['1', '2'])(
   async (count) => {
     const [node] = (await createNodes(sandbox, 1, ['--processes', count])) as [ServerNode];
     const format = 'quorate format 3\ncluster version 7\n';
-    mkdirSync(node.folder);
-    writeFileSync(`${node.folder}/FORMAT`, format);
+    mkdirSync(node.directory);
+    writeFileSync(`${node.directory}/FORMAT`, format);
     node.start();
     expect((await node.running?.ended)?.code).toBe(78);
     expect(node.log()).toMatch(/quorate export.*quorate import/);
-    expect(readdirSync(node.folder)).toEqual(['FORMAT']);
-    expect(readFileSync(`${node.folder}/FORMAT`, 'utf8')).toBe(format);
+    expect(readdirSync(node.directory)).toEqual(['FORMAT']);
+    expect(readFileSync(`${node.directory}/FORMAT`, 'utf8')).toBe(format);
   },
 );

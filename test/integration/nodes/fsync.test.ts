@@ -100,7 +100,7 @@ interface Call {
 
 /** A node's completed calls on its journal, in order. Each thread has its own trace file. */
 function journalCalls(node: ServerNode): Call[] {
-  return readdirSync(sandbox.folder)
+  return readdirSync(sandbox.directory)
     .filter((name) => name.startsWith(`trace${node.number}.`))
     .flatMap((name) => readFileSync(sandbox.path(name), 'utf8').split('\n'))
     .filter((line) => line.includes('/log/journal>'))

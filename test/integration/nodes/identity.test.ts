@@ -35,15 +35,15 @@ beforeAll(async () => {
 afterAll(() => sandbox.close());
 
 function copyAs(name: string): string {
-  const folder = sandbox.path(name);
-  cpSync(third.folder, folder, { recursive: true });
-  return folder;
+  const directory = sandbox.path(name);
+  cpSync(third.directory, directory, { recursive: true });
+  return directory;
 }
 
 /** Runs a server until it exits. It uses the node's own addresses, unless `flags` gives other addresses. */
-async function endOf(folder: string, flags: readonly string[] = []): Promise<Finished> {
-  const running = sandbox.start(['server', '--data', folder, ...flags]);
-  await until(() => running.isEnded, `${folder} ends`, END_MS);
+async function endOf(directory: string, flags: readonly string[] = []): Promise<Finished> {
+  const running = sandbox.start(['server', '--data', directory, ...flags]);
+  await until(() => running.isEnded, `${directory} ends`, END_MS);
   return running.ended;
 }
 
@@ -113,8 +113,8 @@ it(
     expect(removed.code, removed.err).toBe(0);
     await until(() => third.running?.isEnded === true, 'the removed node ends', END_MS);
     expect((await third.running?.ended)?.code).toBe(0);
-    for (const folder of [third.folder, sandbox.path('stale')]) {
-      const { code, out } = await endOf(folder);
+    for (const directory of [third.directory, sandbox.path('stale')]) {
+      const { code, out } = await endOf(directory);
       expect(code).toBe(REFUSED);
       expect(out).toContain('NODE_REMOVED');
     }

@@ -40,7 +40,7 @@ it('a server joins once its file has a valid token, others are rejected, and no 
   await sandbox.run('join-token', '--endpoint', first.grpc, '--out', file);
   await until(() => second.log().includes('this node has the cluster secret'), 'the secret is fetched');
 
-  const files = [`${first.folder}/cluster-secret`, `${second.folder}/cluster-secret`, file];
+  const files = [`${first.directory}/cluster-secret`, `${second.directory}/cluster-secret`, file];
   const texts = files.map((name) => readFileSync(name, 'utf8'));
   expect(files.map((name) => statSync(name).mode & 0o777)).toEqual([0o600, 0o600, 0o600]);
   expect(texts[1]).toBe(texts[0]);
@@ -60,6 +60,6 @@ it('a server joins once its file has a valid token, others are rejected, and no 
   let shown = (await sandbox.run('config', 'list', '--json', '--endpoint', first.grpc)).out;
   for (const node of [first, second])
     shown +=
-      node.log() + readFileSync(`${node.folder}/settings.json`, 'utf8') + (await page(node, 'metrics'));
+      node.log() + readFileSync(`${node.directory}/settings.json`, 'utf8') + (await page(node, 'metrics'));
   for (const text of [...texts, founding]) expect(shown).not.toContain(/[0-9a-f]{64}/.exec(text)?.[0] ?? '');
 });

@@ -64,7 +64,7 @@ describe('new nodes and changed addresses', () => {
       `--${name}`,
       `127.0.0.1:${ports[name]}`,
     ]);
-    sandbox.start(['server', '--data', mover.folder, ...flags]);
+    sandbox.start(['server', '--data', mover.directory, ...flags]);
     await until(async () => {
       const status = await statusOf(sandbox, `127.0.0.1:${ports.grpc}`);
       return status?.ready === true;

@@ -29,7 +29,7 @@ it('E48 a node that tries to join a different cluster is rejected, and reports b
     ]);
   for (const node of [a, b]) {
     node.running = sandbox.start(
-      ['server', '--data', node.folder, '--single', '--shards', '1', ...flagsOf(node)],
+      ['server', '--data', node.directory, '--single', '--shards', '1', ...flagsOf(node)],
       {
         logTo: node.logFile,
       },
@@ -42,7 +42,7 @@ it('E48 a node that tries to join a different cluster is rejected, and reports b
   expect(ids[0]).not.toBe(ids[1]);
 
   await b.kill('SIGTERM');
-  const told = sandbox.start(['server', '--data', b.folder, '--single', 'false', '--join', a.grpc]);
+  const told = sandbox.start(['server', '--data', b.directory, '--single', 'false', '--join', a.grpc]);
   await until(() => told.isEnded, 'the node ends', REFUSED_MS);
   const refused = await told.ended;
   expect(refused.code).toBe(78);

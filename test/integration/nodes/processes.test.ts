@@ -76,7 +76,7 @@ it('no process outlives kill -9 of the server', async () => {
 it('with fewer processes the surplus one leaves, and its keys stay', async () => {
   server.start([], ['--processes', '1']);
   await until(() => server.log().includes('its directory was deleted'), 'the second process leaves');
-  expect(readdirSync(`${server.folder}/processes`)).toEqual(['machine']);
+  expect(readdirSync(`${server.directory}/processes`)).toEqual(['machine']);
   await expectAllKeys();
   expect((await server.kill('SIGTERM')).code).toBe(0);
   expect(started().filter(isAlive)).toEqual([]);

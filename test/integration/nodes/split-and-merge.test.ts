@@ -199,11 +199,11 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
   expect(ids).toHaveLength(SHARDS);
   // Now each group has files that must be deleted with it.
   for (const group of ids) answered(await admin.ask('checkpoint', { group, timeoutMs: 60_000 }, 90_000));
-  const foldersOf = (group: number): string[] =>
+  const directoriesOf = (group: number): string[] =>
     nodes
-      .map(({ folder }) => path.join(folder, 'checkpoints', `g${group}`))
-      .filter((folder) => existsSync(folder));
-  expect(ids.flatMap(foldersOf)).toHaveLength(SHARDS * nodes.length);
+      .map(({ directory }) => path.join(directory, 'checkpoints', `g${group}`))
+      .filter((directory) => existsSync(directory));
+  expect(ids.flatMap(directoriesOf)).toHaveLength(SHARDS * nodes.length);
 
   // Slots move in both directions, and the first shard is among those that are merged away.
   for (let left = ids, toRight = true; left.length > 1; toRight = !toRight) {
@@ -232,14 +232,14 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
   expect(await admin.verify(last)).toEqual([]);
   await until(async () => (await admin.zombies()).length === 0, 'no node runs a retired replica');
   await until(
-    () => ids.flatMap(foldersOf).length === nodes.length,
+    () => ids.flatMap(directoriesOf).length === nodes.length,
     'the checkpoints of the retired groups are deleted',
   );
   await Promise.all(closers.splice(0).map(async (close) => close()));
   await Promise.all(nodes.map((node) => node.kill('SIGTERM')));
   const disks = await Promise.all(
-    nodes.map(({ grpc, folder }) =>
-      readDisk(members.find(({ addresses }) => addresses.grpc === grpc)?.id ?? 0, folder),
+    nodes.map(({ grpc, directory }) =>
+      readDisk(members.find(({ addresses }) => addresses.grpc === grpc)?.id ?? 0, directory),
     ),
   );
   expect(checkDisks(shards, disks).problems).toEqual([]);

@@ -43,7 +43,7 @@ it('two of three servers restart: the third drops its data, and a client and its
   expect((await watch[Symbol.asyncIterator]().next()).value).toMatchObject({ type: 'resync' });
   expect(survivor.log()).toContain('storage is memory');
   expect((await survivor.kill('SIGTERM')).code).toBe(0);
-  expect(readdirSync(sandbox.folder).sort()).toEqual(['n1.log', 'n2.log', 'n3.log']);
+  expect(readdirSync(sandbox.directory).sort()).toEqual(['n1.log', 'n2.log', 'n3.log']);
 });
 
 it('a node of a test cluster comes back under another id, and no key is lost', async () => {

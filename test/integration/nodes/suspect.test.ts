@@ -43,7 +43,7 @@ async function damageJournal(node: ServerNode, client: RespClient): Promise<void
   // A value that is larger than a segment is drained immediately, which postpones the next drain.
   expect(await client.call('SET', 'large', 'v'.repeat(768 * 1024))).toBe('OK');
   await until(async () => (await figureOf(node, 'quorate_log_journal_bypasses_total')) > 0, 'a drain');
-  const file = path.join(node.folder, 'log', 'journal');
+  const file = path.join(node.directory, 'log', 'journal');
   for (const value of ['the damaged batch', 'a later batch']) {
     expect(await client.call('SET', 'marker', value)).toBe('OK');
     await until(() => readFileSync(file).includes(value), `the journal has ${value}`);

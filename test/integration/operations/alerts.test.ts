@@ -257,12 +257,12 @@ describe('alert rules', () => {
 
   it('fire when they should, and only then', ({ skip }) => {
     if (!hasTool('promtool')) skip('promtool is missing (Debian: prometheus)');
-    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-alerts-'));
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-alerts-'));
     // Each rule is tested separately. Otherwise, promtool would evaluate all rules at every step of every case.
     const files = rules.map((rule) => {
       const [ruleFile, file] = [
-        path.join(folder, `${rule.alert}.yml`),
-        path.join(folder, `${rule.alert}.test.yml`),
+        path.join(directory, `${rule.alert}.yml`),
+        path.join(directory, `${rule.alert}.test.yml`),
       ];
       const tests = playBoth(rule);
       writeFileSync(ruleFile, stringify({ groups: [{ name: 'quorate', rules: [rule] }] }));
@@ -272,7 +272,7 @@ describe('alert rules', () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', ...files], {
       encoding: 'utf8',
     });
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
     expect([status, stdout + stderr]).toEqual([0, expect.stringContaining('SUCCESS')]);
   });
 });

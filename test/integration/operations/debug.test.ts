@@ -85,7 +85,7 @@ it("Q3 an administrator's call has its client's id in the response, in the logs 
       idsIn(first(), 'log levels changed').includes(made ?? '') &&
       ['request', 'control call'].every((event) => idsIn(first(), event).includes(id)) &&
       ['log levels changed', 'control call'].every((event) => idsIn(other, event).includes(id)) &&
-      readFileSync(`${first().folder}/audit/admin.jsonl`, 'utf8').includes(`"correlationId":"${id}"`),
+      readFileSync(`${first().directory}/audit/admin.jsonl`, 'utf8').includes(`"correlationId":"${id}"`),
     'all lines have the id',
   );
   expect(nodes.flatMap((node) => idsIn(node, 'log levels changed'))).not.toContain('none');

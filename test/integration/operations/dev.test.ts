@@ -35,8 +35,8 @@ async function baseFlags(): Promise<string[]> {
   return names.flatMap((name, i) => [name, `${ports[3 * i]}`]);
 }
 
-function devJson(folder = 'dev'): DevJson {
-  const list = JSON.parse(readFileSync(sandbox.path(folder, 'dev.json'), 'utf8')) as DevJson;
+function devJson(directory = 'dev'): DevJson {
+  const list = JSON.parse(readFileSync(sandbox.path(directory, 'dev.json'), 'utf8')) as DevJson;
   for (const { pid } of list.nodes) sandbox.alsoKill(pid);
   return list;
 }
@@ -166,9 +166,9 @@ describe('a server', () => {
     expect(samePort.code).toBe(69);
     expect(samePort.out).toContain(grpc);
 
-    const sameFolder = await sandbox.run('server', '--data', 'a', '--grpc', `127.0.0.1:${two?.grpc}`);
-    expect(sameFolder.code).toBe(78);
-    expect(sameFolder.out).toContain('the data directory a is in use by another process');
+    const sameDirectory = await sandbox.run('server', '--data', 'a', '--grpc', `127.0.0.1:${two?.grpc}`);
+    expect(sameDirectory.code).toBe(78);
+    expect(sameDirectory.out).toContain('the data directory a is in use by another process');
 
     expect((await server.kill('SIGTERM')).code).toBe(0);
   });

@@ -33,17 +33,17 @@ afterEach(() => sandbox.close());
 
 /** Mounts a separate disk for the node's data, and returns its path as seen from outside the namespace. */
 async function giveSmallDisk(node: ServerNode): Promise<string> {
-  mkdirSync(node.folder);
+  mkdirSync(node.directory);
   const [program = '', ...words] = UNSHARE;
   const script = `mount -t tmpfs -o size=${DISK_MIB}m none "$0" && echo mounted && exec sleep infinity`;
-  const holder = spawn(program, [...words, 'sh', '-c', script, node.folder], {
+  const holder = spawn(program, [...words, 'sh', '-c', script, node.directory], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   const pid = holder.pid ?? 0;
   sandbox.alsoKill(pid);
   await new Promise((resolve) => holder.stdout.once('data', resolve));
   node.wrap = ['nsenter', '--target', String(pid), '--user', '--mount', '--preserve-credentials'];
-  return `/proc/${pid}/root${node.folder}`;
+  return `/proc/${pid}/root${node.directory}`;
 }
 
 /** Takes all the space that is left. */

@@ -37,16 +37,16 @@ it(
     for (let i = 0; i < KEYS; i++) expect(await before.call('SET', `key:${i}`, `value ${i}`)).toBe('OK');
     before.close();
 
-    const running = await sandbox.run('recover-meta', '--data', last.folder, '--yes');
+    const running = await sandbox.run('recover-meta', '--data', last.directory, '--yes');
     expect([running.code, running.err]).toEqual([3, expect.stringContaining('in use by another process')]);
     await last.kill();
-    const needless = await sandbox.run('recover-meta', '--data', last.folder, '--yes');
+    const needless = await sandbox.run('recover-meta', '--data', last.directory, '--yes');
     expect([needless.code, needless.err]).toEqual([3, expect.stringContaining('will have a majority')]);
     for (const node of others) {
       await node.kill();
-      rmSync(node.folder, { recursive: true });
+      rmSync(node.directory, { recursive: true });
     }
-    const recovered = await sandbox.run('recover-meta', '--data', last.folder, '--yes', '--json');
+    const recovered = await sandbox.run('recover-meta', '--data', last.directory, '--yes', '--json');
     expect([recovered.code, recovered.err]).toEqual([0, '']);
     const { nodeId } = JSON.parse(recovered.out) as { nodeId: number };
 

@@ -84,9 +84,9 @@ const has = (text: string): string => expect.stringContaining(text) as string;
 
 async function startRedis(...settings: string[]): Promise<{ port: number; url: string; redis: Redis }> {
   const [port = 0, busPort = 0] = await freePorts(2);
-  const folder = sandbox.path(`redis-${port}`);
-  mkdirSync(folder);
-  const words = `--port ${port} --cluster-port ${busPort} --bind 127.0.0.1 --dir ${folder} --repl-diskless-sync-delay 0`;
+  const directory = sandbox.path(`redis-${port}`);
+  mkdirSync(directory);
+  const words = `--port ${port} --cluster-port ${busPort} --bind 127.0.0.1 --dir ${directory} --repl-diskless-sync-delay 0`;
   const server = new Running(spawn(PROGRAM, [...words.split(' '), '--save', '', ...settings], AS_SERVER));
   sandbox.alsoKill(server.pid);
   await server.untilPrinted('Ready to accept connections');

@@ -106,7 +106,7 @@ it(
     for (const action of ['drain', 'remove']) expect((await ask('node', action, id)).code).toBe(0);
     expect((await bad.running?.ended)?.code).toBe(0);
 
-    rmSync(bad.folder, { recursive: true });
+    rmSync(bad.directory, { recursive: true });
     const renewed = new ServerNode(sandbox, bad.number, bad.ports, [first.ports, fourth.ports]);
     renewed.start();
     await untilReady(renewed, 'it is back');

@@ -13,12 +13,12 @@ const CONTEXTS = { darwin: '.config/quorate/contexts.json', win32: 'AppData/Roam
 let sandbox: Sandbox;
 
 /** Adds files to the directory and to all directories in it, as file managers do. */
-function addSystemFiles(folder: string): void {
-  for (const entry of readdirSync(folder, { withFileTypes: true }))
-    if (entry.isDirectory()) addSystemFiles(path.join(folder, entry.name));
+function addSystemFiles(directory: string): void {
+  for (const entry of readdirSync(directory, { withFileTypes: true }))
+    if (entry.isDirectory()) addSystemFiles(path.join(directory, entry.name));
   for (const name of ['.DS_Store', 'Thumbs.db', 'desktop.ini'])
-    writeFileSync(path.join(folder, name), 'icons');
-  mkdirSync(path.join(folder, 'lost+found'));
+    writeFileSync(path.join(directory, name), 'icons');
+  mkdirSync(path.join(directory, 'lost+found'));
 }
 
 /** Runs a command that must succeed, and returns its output. */
@@ -42,7 +42,7 @@ describe.skipIf(process.platform !== 'linux').each(SIMULATED_PLATFORMS)(
   (platform) => {
     beforeEach(() => {
       sandbox = new Sandbox();
-      const user = { HOME: sandbox.folder, XDG_CONFIG_HOME: '', QUORATE_CONTEXTS: '' };
+      const user = { HOME: sandbox.directory, XDG_CONFIG_HOME: '', QUORATE_CONTEXTS: '' };
       for (const [name, value] of Object.entries({ ...user, ...simulate(platform) })) vi.stubEnv(name, value);
     });
     afterEach(async () => {
@@ -73,7 +73,7 @@ describe.skipIf(process.platform !== 'linux').each(SIMULATED_PLATFORMS)(
       expect(log().match(/"stopped"/g)).toHaveLength(2);
       expect(pids().filter(isAlive)).toEqual([]);
 
-      addSystemFiles(sandbox.folder);
+      addSystemFiles(sandbox.directory);
       const second = await start();
       expect(await quorate('get', 'greeting')).toContain('hello');
       await quorate('backup', 'verify', 'backups');

@@ -11,7 +11,7 @@ import { GrpcClient } from '../../support/clients/grpc-client.js';
 import {
   createNodes,
   Sandbox,
-  saysReady,
+  reportsReady,
   startCluster,
   until,
   untilReady,
@@ -54,7 +54,7 @@ it(
     for (const node of others) await node.kill();
     expect(await canStop()).toMatchObject({ node: 1, canStop: false });
 
-    await until(async () => !(await saysReady(last)), 'the node that is left is not ready');
+    await until(async () => !(await reportsReady(last)), 'the node that is left is not ready');
     // The shards are reported one by one, as each has been leaderless for long enough.
     await until(async () => unservedIn(await page('/readyz')) === 5, 'it names all shards');
     expect(await client.health('')).toBe('NOT_SERVING');

@@ -53,7 +53,7 @@ beforeAll(async () => {
     return [flag, `${free[kind * NODES]}`];
   });
   if (IS_RELEASE_TEST) {
-    installInNewProject(sandbox.folder, ARTIFACTS.server);
+    installInNewProject(sandbox.directory, ARTIFACTS.server);
     cpSync(sandbox.path('node_modules/quorate/examples'), sandbox.path('examples'), { recursive: true });
   } else {
     // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
@@ -62,8 +62,8 @@ beforeAll(async () => {
     mkdirSync(sandbox.path('node_modules'));
   }
   for (const name of RECIPE_PACKAGES) {
-    const folder = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
-    symlinkSync(path.resolve(folder, name), sandbox.path('node_modules', name));
+    const directory = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
+    symlinkSync(path.resolve(directory, name), sandbox.path('node_modules', name));
   }
 });
 afterAll(async () => {
@@ -74,7 +74,7 @@ afterAll(async () => {
 
 function startJob(command: string, ...words: string[]): Running {
   const env = { ...process.env, QUORATE_ENDPOINTS: withOwnPorts('127.0.0.1:7600') };
-  const job = new Running(spawn(command, words, { cwd: sandbox.folder, detached: true, env }));
+  const job = new Running(spawn(command, words, { cwd: sandbox.directory, detached: true, env }));
   jobs.push(job);
   return job;
 }

@@ -103,7 +103,7 @@ describe('shard verify', () => {
 
 /** Preload the library directly, because the faketime tool would wrap the process, which would then survive a kill. */
 const fakeTime = ['/usr/lib/x86_64-linux-gnu', '/usr/lib/aarch64-linux-gnu']
-  .map((folder) => `${folder}/faketime/libfaketime.so.1`)
+  .map((directory) => `${directory}/faketime/libfaketime.so.1`)
   .find(existsSync);
 const canFake = fakeTime !== undefined;
 

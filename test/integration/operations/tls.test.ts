@@ -40,16 +40,16 @@ async function run(...words: readonly string[]): Promise<string> {
 }
 
 /** Creates a CA, a server certificate for 127.0.0.1 and a client certificate in a directory. */
-async function makeCertificates(folder: string): Promise<void> {
-  await run('cert', 'ca', '--dir', folder);
-  await run('cert', 'node', '127.0.0.1', '--dir', folder);
-  await run('cert', 'client', 'alice', '--dir', folder);
+async function makeCertificates(directory: string): Promise<void> {
+  await run('cert', 'ca', '--dir', directory);
+  await run('cert', 'node', '127.0.0.1', '--dir', directory);
+  await run('cert', 'client', 'alice', '--dir', directory);
 }
 
 /** The TLS flags for the files in this directory of the sandbox. */
-function tlsFlags(folder: string): string[] {
+function tlsFlags(directory: string): string[] {
   const [cert, key, ca] = ['127.0.0.1.crt', '127.0.0.1.key', 'ca.crt'].map((name) =>
-    sandbox.path(folder, name),
+    sandbox.path(directory, name),
   );
   return ['--tls-cert', `${cert}`, '--tls-key', `${key}`, '--tls-ca', `${ca}`];
 }

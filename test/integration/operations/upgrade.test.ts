@@ -142,15 +142,15 @@ it(
     // The older build is rejected by the data directory, by the node's own record, and by the cluster that it tries to
     // join.
     await second.kill('SIGTERM');
-    expect(await refusedStart(['--data', second.folder])).toMatch(
+    expect(await refusedStart(['--data', second.directory])).toMatch(
       new RegExp(`data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${CURRENT}`),
     );
-    const format = path.join(second.folder, 'FORMAT');
+    const format = path.join(second.directory, 'FORMAT');
     writeFileSync(
       format,
       readFileSync(format, 'utf8').replace(`cluster version ${NEXT_VERSION}`, `cluster version ${CURRENT}`),
     );
-    expect(await refusedStart(['--data', second.folder])).toMatch(
+    expect(await refusedStart(['--data', second.directory])).toMatch(
       new RegExp(`cluster [0-9a-f]+ has cluster version ${NEXT_VERSION}, but this build`),
     );
     const [late] = (await createNodes(sandbox, 1)) as [ServerNode];

@@ -155,9 +155,9 @@ it('redis-py and the Python gRPC client can only read sessions', (context) => {
   if (!hasTool('protoc') || spawnSync(PYTHON, ['-c', 'import grpc, redis, google.protobuf']).status !== 0) {
     context.skip('apt-get install python3-redis python3-grpcio python3-protobuf protobuf-compiler');
   }
-  spawnSync('protoc', ['-Iproto', `--python_out=${sandbox.folder}`, 'quorate/v1/cache.proto']);
+  spawnSync('protoc', ['-Iproto', `--python_out=${sandbox.directory}`, 'quorate/v1/cache.proto']);
   const { stdout, stderr } = spawnSync(PYTHON, ['-c', PROGRAM, url(), node.grpc, token], {
-    cwd: sandbox.folder,
+    cwd: sandbox.directory,
     encoding: 'utf8',
   });
   expect(stdout, stderr).toBe("b'ann'\nNOPERM\nb'ann'\nPERMISSION_DENIED\nUNAUTHENTICATED\n");
@@ -250,14 +250,14 @@ it('a lost password is replaced at the node, and no secret is in a file, a log, 
   expect((await anonymous('user password admin --new-password-file shop')).code).toBe(0);
   expect((await page('/metrics', `admin:${SHOP}`)).status).toBe(200);
   await node.kill('SIGTERM');
-  expect(readFileSync(`${node.folder}/settings.json`, 'utf8')).not.toContain('recovery');
-  expect(readFileSync(`${node.folder}/audit/admin.jsonl`, 'utf8')).toMatch(
+  expect(readFileSync(`${node.directory}/settings.json`, 'utf8')).not.toContain('recovery');
+  expect(readFileSync(`${node.directory}/audit/admin.jsonl`, 'utf8')).toMatch(
     /"user":"admin".*"users\|addUser".*"name=shop".*"result":"ok"[^]*"user":"\(recovery\)"/,
   );
   expect(shown.join() + node.log()).not.toMatch(/the-secret|qrt_/);
-  expect(spawnSync('grep', ['-rE', 'the-secret|qrt_', node.folder]).status).toBe(1);
+  expect(spawnSync('grep', ['-rE', 'the-secret|qrt_', node.directory]).status).toBe(1);
   // The log contains password hashes.
-  expect(statSync(`${node.folder}/log`).mode & 0o777).toBe(0o700);
+  expect(statSync(`${node.directory}/log`).mode & 0o777).toBe(0o700);
 });
 
 it('a node that other machines could reach does not start without users, or with a missing password', async () => {

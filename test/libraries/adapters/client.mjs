@@ -1,4 +1,4 @@
-/** SDK clients for the tests in this folder. They use the cluster from `../cluster.ts`. */
+/** SDK clients for the tests in this directory. They use the cluster from `../cluster.ts`. */
 import { afterAll, inject } from 'vitest';
 
 import { connect } from '../../../src/sdk.js';

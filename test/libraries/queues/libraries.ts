@@ -12,7 +12,7 @@ export interface QueueLibrary {
   /** Celery's and Sidekiq's keys have no common prefix, so each gets a database to itself. */
   readonly database: number;
   readonly interpreter: string;
-  /** The producer and worker program in the folder `experiment`. */
+  /** The producer and worker program in the directory `experiment`. */
   readonly driver: string;
   /**
    * The worker sends further commands between popping a job and running it, and drops the job if its connection breaks there.

@@ -236,10 +236,10 @@ test('E240 a corrupt or missing archive file is rejected before any write, and t
 });
 
 test('E241 H8 with --keep and a key, every listed cut can be restored, and new backups leave no gap', async () => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  writeFileSync(path.join(folder, 'key'), 'k'.repeat(32));
-  const keyFile = ` --key-file ${path.join(folder, 'key')}`;
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  writeFileSync(path.join(directory, 'key'), 'k'.repeat(32));
+  const keyFile = ` --key-file ${path.join(directory, 'key')}`;
   const world = new BackupWorld(1, 10, undefined, ONE_NODE);
   const write = (): unknown => world.ask(['INCR', 'secret-counter']);
   const { cuts } = await world.archive(

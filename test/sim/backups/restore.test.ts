@@ -383,11 +383,11 @@ test('a value that is too large for one call is restored in pieces', async () =>
 });
 
 test('H8 an encrypted backup reveals no key names, and needs its encryption key for everything but the CRCs', async () => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
   const [right, wrong, short] = ['r'.repeat(32), 'w'.repeat(32), 'short'].map((secret) => {
-    writeFileSync(path.join(folder, secret), `${secret}\n`);
-    return `--key-file ${path.join(folder, secret)}`;
+    writeFileSync(path.join(directory, secret), `${secret}\n`);
+    return `--key-file ${path.join(directory, secret)}`;
   });
   const { source, store, copy, keys } = await backedUp(50, 10, 1, 1);
   expect((await copy.quorate(`${RESTORE} ${right}`)).err).toContain('is not encrypted');

@@ -24,7 +24,7 @@ import {
   encodeReport,
   encodeSetting,
   firstMembers,
-  isPlanOver,
+  isPlanFinished,
   membersOf,
   type MetaShard,
   type MetaState,
@@ -160,7 +160,7 @@ export class LoadModel {
   run(minutes: number): string[] {
     const before = this.decisions.length;
     for (const endMs = this.nowMs + minutes * MINUTE_MS; this.nowMs < endMs; this.nowMs += STEP_MS) {
-      const open = this.state.plans.filter((plan) => !isPlanOver(plan));
+      const open = this.state.plans.filter((plan) => !isPlanFinished(plan));
       for (const plan of open) if (this.nowMs - plan.begunMs >= MINUTE_MS) this.finish(plan);
       this.sweep();
       this.led = new Map(this.state.nodes.map(({ id }) => [id, []]));
@@ -192,7 +192,7 @@ export class LoadModel {
       isAlive: (node) => !this.down.has(node),
       askUsage: (node, done) => done({ node, shards: this.usageAt(node) }),
       propose: (command, done) => {
-        if (!this.state.plans.every(isPlanOver)) throw new Error('two changes at a time');
+        if (!this.state.plans.every(isPlanFinished)) throw new Error('two changes at a time');
         this.apply(command);
         done(null, 0);
       },

@@ -10,7 +10,13 @@
  * running, connected and unchanged. The check runs a few times per simulated second.
  */
 import type { GroupId, NodeId } from '../../../src/base/index.js';
-import { isMoveOver, isPlanOver, membersOf, type MetaState, type Move } from '../../../src/meta/index.js';
+import {
+  isMoveFinished,
+  isPlanFinished,
+  membersOf,
+  type MetaState,
+  type Move,
+} from '../../../src/meta/index.js';
 import type { NodeStatus } from '../../../src/node/api.js';
 import { SafetyViolation } from './checkers.js';
 import type { ClusterTruth } from './cluster-truth.js';
@@ -149,8 +155,8 @@ function isShared(node: NodeId, replicas: readonly { readonly node: NodeId }[]):
 }
 
 function openMove(state: MetaState, group: GroupId): Move | null {
-  const moves = state.plans.filter((plan) => !isPlanOver(plan)).flatMap((plan) => plan.moves);
-  return moves.find((move) => move.group === group && !isMoveOver(move)) ?? null;
+  const moves = state.plans.filter((plan) => !isPlanFinished(plan)).flatMap((plan) => plan.moves);
+  return moves.find((move) => move.group === group && !isMoveFinished(move)) ?? null;
 }
 
 function orphan(key: string, what: string, msMax: number): Orphan {

@@ -10,14 +10,14 @@ import { seedsToPlay } from '../../support/runner/run-length.js';
 import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';
 
 const YEAR_2100_MS = 4_102_444_800_000;
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 const many = (count: number, prefix: string, value: string | null): KeyState[] =>
   Array.from({ length: count }, (_, i) => stateOf(`${prefix}${i}`, value));
 
 function follow(world: FollowingWorld, stateFile: string, more = ''): SimulatedCommand {
-  return world.start(`follow source:1 --state-file ${path.join(folder, stateFile)}${more}`);
+  return world.start(`follow source:1 --state-file ${path.join(directory, stateFile)}${more}`);
 }
 
 function untilComplete(world: FollowingWorld, follower: SimulatedCommand): Promise<void> {
@@ -115,7 +115,7 @@ test('I3 a follower resumes at its position, and also deletes keys if it fell be
     expect(behind.notes.join()).toContain('is being copied again');
     behind.kill();
 
-    writeFileSync(path.join(folder, 'resumed'), '{"version":1,"wri');
+    writeFileSync(path.join(directory, 'resumed'), '{"version":1,"wri');
     await restart([stateOf('a1400', null)]);
     await source.clear();
     await source.set('after', 'flush');

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { WORLD } from '../world/loop.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-const FOLDER = '/data/checkpoints/g1';
+const DIRECTORY = '/data/checkpoints/g1';
 
 test('a temporary file is deleted although its replica has no checkpoint yet', () => {
   const world = new PlainWorld(1, 3);
@@ -12,12 +12,12 @@ test('a temporary file is deleted although its replica has no checkpoint yet', (
   const files = machine.disk.files(WORLD);
   const list = (): string[] => {
     let found = ['no answer'];
-    files.list(FOLDER, (_, names) => (found = names));
+    files.list(DIRECTORY, (_, names) => (found = names));
     world.run(500);
     return found;
   };
-  files.makeFolder(FOLDER, () =>
-    files.open(`${FOLDER}/tmp-5`, 'create', (_, file) => file?.close(() => undefined)),
+  files.makeDirectory(DIRECTORY, () =>
+    files.open(`${DIRECTORY}/tmp-5`, 'create', (_, file) => file?.close(() => undefined)),
   );
   world.run(500);
   expect(list()).toEqual(['tmp-5']);

@@ -51,7 +51,7 @@ test('finding meta_group_lost: the other nodes are permanently lost, and the sug
     ['quorate recover-meta --data DIR'],
   ]);
   world.cluster.crash(last, 'power');
-  world.recoverMeta = (_folder, isDry) => {
+  world.recoverMeta = (_directory, isDry) => {
     const outcome = recoverMetaOf(world, last, isDry);
     return typeof outcome === 'string' ? Promise.reject(new Error(outcome)) : Promise.resolve(outcome);
   };

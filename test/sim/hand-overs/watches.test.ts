@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { encodeUtf8, must, slotOfKey } from '../../../src/base/index.js';
 import type { CacheClient, Watch } from '../../../src/client/index.js';
 import { WATCH_RESPONSE } from '../../../src/codec/cache/index.js';
-import { isPlanOver } from '../../../src/meta/index.js';
+import { isPlanFinished } from '../../../src/meta/index.js';
 import type { AdminRequest } from '../../../src/ports/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
@@ -32,7 +32,7 @@ async function handOver(
 ): Promise<void> {
   const id = world.beginHandOver(adminRequest);
   await meanwhile?.();
-  while (!isPlanOver(must(world.plan(id), 'plan'))) await world.sleep(50);
+  while (!isPlanFinished(must(world.plan(id), 'plan'))) await world.sleep(50);
   expect(world.plan(id)?.state).toBe('done');
 }
 
@@ -205,8 +205,8 @@ test('Redis clients are notified of each write, and of nothing else', () => {
 });
 
 test('a follower stays in sync while both clusters split and merge, and recopies only what overlaps a hand-over', () => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
   const world = new FollowingWorld(1);
   return world.play(async (source, target) => {
     const write = (prefix: string, value: string | null): Promise<void> =>
@@ -216,7 +216,7 @@ test('a follower stays in sync while both clusters split and merge, and recopies
       );
     const untilEqual = (): Promise<void> =>
       world.until(async () => isDeepStrictEqual(await world.keysOf(target), await world.keysOf(source)));
-    const follow = () => world.start(`follow source:1 --state-file ${path.join(folder, 'state')}`);
+    const follow = () => world.start(`follow source:1 --state-file ${path.join(directory, 'state')}`);
     await Promise.all([write('old', '1'), write('gone', '1')]);
     let follower = follow();
     await handOver(world.source, splitting(1), () => write('a', '1'));

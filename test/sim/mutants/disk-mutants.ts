@@ -67,7 +67,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     rule: 'the name of a new generation is durable before the state refers to it',
     arena: DISK,
     file: 'src/storage/log/generations.ts',
-    find: '      (next) => files.syncFolder(logFolder, next),\n',
+    find: '      (next) => files.syncDirectory(logDirectory, next),\n',
     replace: '',
   },
   {

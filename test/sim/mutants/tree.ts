@@ -1,4 +1,4 @@
-/** Creates an edited copy of the source tree in a temporary folder, for a mutant to run in. */
+/** Creates an edited copy of the source tree in a temporary directory, for a mutant to run in. */
 import {
   copyFileSync,
   mkdirSync,
@@ -13,14 +13,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { plant, type Edit } from './mutant.js';
 
-const FOLDERS = ['src', 'chaos', 'test/sim', 'test/support', 'test/unit/storage'];
+const DIRECTORIES = ['src', 'chaos', 'test/sim', 'test/support', 'test/unit/storage'];
 const FILES = ['package.json', 'tsconfig.json'];
 
 /** Returns the directory, which the caller must remove. */
 export function makeTree(root: string, edits: readonly Edit[]): string {
   const tree = mkdtempSync(join(tmpdir(), 'quorate-mutant-'));
   try {
-    for (const folder of FOLDERS) copyFolder(join(root, folder), join(tree, folder));
+    for (const directory of DIRECTORIES) copyDirectory(join(root, directory), join(tree, directory));
     for (const file of FILES) copyFileSync(join(root, file), join(tree, file));
     symlinkSync(join(root, 'node_modules'), join(tree, 'node_modules'));
     for (const edit of edits) {
@@ -38,11 +38,11 @@ export function removeTree(tree: string): void {
   rmSync(tree, { recursive: true, force: true });
 }
 
-function copyFolder(from: string, to: string): void {
+function copyDirectory(from: string, to: string): void {
   mkdirSync(to, { recursive: true });
   for (const entry of readdirSync(from, { withFileTypes: true })) {
     const [source, target] = [join(from, entry.name), join(to, entry.name)];
-    if (entry.isDirectory()) copyFolder(source, target);
+    if (entry.isDirectory()) copyDirectory(source, target);
     else if (entry.isFile()) copyFileSync(source, target);
   }
 }

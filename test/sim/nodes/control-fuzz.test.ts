@@ -60,7 +60,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     advice: [{}],
     logLevel: [{ node: 2, levels: ['raft=debug'], forMs: 1000 }],
     traceClient: [{ node: 2, address: '10.0.0.1' }],
-    profile: [{ node: 2, isOfHeap: false, durationMs: 1000 }],
+    profile: [{ node: 2, isHeapProfile: false, durationMs: 1000 }],
     nodeReport: [{ node: 2 }],
     usage: [{ shardsOnly: false }],
     slotUsage: [{ group: 1 }],

@@ -492,7 +492,7 @@ export class SimCluster {
       this.renew(machine);
       return;
     }
-    if (!this.isExcused(machine, reason, cause)) {
+    if (!this.mayBeMissed(machine, reason, cause)) {
       this.failure ??= `${machine.name} ended itself: ${reason}: ${message} (${String(cause)})`;
       return;
     }
@@ -513,7 +513,7 @@ export class SimCluster {
   }
 
   /** Whether an injected disk fault explains the node's exit. */
-  private isExcused(machine: Machine, reason: FatalReason, cause: unknown): boolean {
+  private mayBeMissed(machine: Machine, reason: FatalReason, cause: unknown): boolean {
     if (machine.isDamaged && (reason === 'disk' || isStorageError(cause) || BEYOND_REPAIR.has(codeOf(cause))))
       return true;
     // The directory was removed while the node was opening it, so this start had to fail.

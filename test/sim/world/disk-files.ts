@@ -42,10 +42,10 @@ export class Inode {
   private durable = new Content();
   private unsynced: { offset: number; bytes: Uint8Array }[] = [];
 
-  constructor(readonly isFolder: boolean) {}
+  constructor(readonly isDirectory: boolean) {}
 
   copy(): Inode {
-    const copy = new Inode(this.isFolder);
+    const copy = new Inode(this.isDirectory);
     copy.seen = this.seen.copy();
     copy.durable = this.seen.copy();
     return copy;
@@ -121,13 +121,13 @@ export class Inode {
 }
 
 interface NameChange {
-  readonly folder: string;
+  readonly directory: string;
   readonly removed: string | null;
   readonly set: string | null;
   readonly inode: Inode | null;
 }
 
-export function folderOf(path: string): string {
+export function directoryOf(path: string): string {
   const slash = path.lastIndexOf('/');
   return slash <= 0 ? '/' : path.slice(0, slash);
 }
@@ -150,57 +150,58 @@ export class FileTree {
     return this.names.get(path) ?? null;
   }
 
-  hasFolder(folder: string): boolean {
-    return folder === '/' || folder === '.' || this.names.get(folder)?.isFolder === true;
+  hasDirectory(directory: string): boolean {
+    return directory === '/' || directory === '.' || this.names.get(directory)?.isDirectory === true;
   }
 
   create(path: string): Inode {
     const inode = new Inode(false);
-    this.change({ folder: folderOf(path), removed: null, set: path, inode });
+    this.change({ directory: directoryOf(path), removed: null, set: path, inode });
     return inode;
   }
 
-  makeFolder(folder: string): void {
-    if (this.hasFolder(folder)) return;
-    const parent = folderOf(folder);
-    this.makeFolder(parent);
-    this.change({ folder: parent, removed: null, set: folder, inode: new Inode(true) });
+  makeDirectory(directory: string): void {
+    if (this.hasDirectory(directory)) return;
+    const parent = directoryOf(directory);
+    this.makeDirectory(parent);
+    this.change({ directory: parent, removed: null, set: directory, inode: new Inode(true) });
   }
 
   rename(from: string, to: string): void {
     const inode = this.get(from);
-    if (inode) this.change({ folder: folderOf(to), removed: from, set: to, inode });
+    if (inode) this.change({ directory: directoryOf(to), removed: from, set: to, inode });
   }
 
   remove(path: string): void {
-    if (this.names.has(path)) this.change({ folder: folderOf(path), removed: path, set: null, inode: null });
+    if (this.names.has(path))
+      this.change({ directory: directoryOf(path), removed: path, set: null, inode: null });
   }
 
-  /** Durably removes all files and folders. */
+  /** Durably removes all files and directories. */
   removeAll(): void {
     this.names.clear();
     this.durableNames.clear();
     this.changes = [];
   }
 
-  list(folder: string): string[] {
+  list(directory: string): string[] {
     const names: string[] = [];
-    for (const path of this.names.keys()) if (folderOf(path) === folder) names.push(path);
+    for (const path of this.names.keys()) if (directoryOf(path) === directory) names.push(path);
     return names.map((path) => path.slice(path.lastIndexOf('/') + 1)).sort();
   }
 
-  /** Returns the paths of all files in this folder and its subfolders. */
-  filesBelow(folder: string): string[] {
+  /** Returns the paths of all files in this directory and its subdirectories. */
+  filesBelow(directory: string): string[] {
     const paths: string[] = [];
     for (const [path, inode] of this.names) {
-      if (!inode.isFolder && path.startsWith(`${folder}/`)) paths.push(path);
+      if (!inode.isDirectory && path.startsWith(`${directory}/`)) paths.push(path);
     }
     return paths.sort();
   }
 
-  syncFolder(folder: string): void {
+  syncDirectory(directory: string): void {
     this.changes = this.changes.filter((change) => {
-      if (change.folder !== folder) return true;
+      if (change.directory !== directory) return true;
       play(this.durableNames, change);
       return false;
     });
@@ -209,10 +210,11 @@ export class FileTree {
   losePower(prng: Prng, sectorBytes: number): void {
     for (const change of this.changes) if (prng.chance(0.5)) play(this.durableNames, change);
     this.changes = [];
-    // A file is unreachable if its folder's own name didn't survive.
+    // A file is unreachable if its directory's own name didn't survive.
     for (const path of [...this.durableNames.keys()].sort()) {
-      const folder = folderOf(path);
-      if (folder !== '/' && folder !== '.' && !this.durableNames.has(folder)) this.durableNames.delete(path);
+      const directory = directoryOf(path);
+      if (directory !== '/' && directory !== '.' && !this.durableNames.has(directory))
+        this.durableNames.delete(path);
     }
     this.names = new Map(this.durableNames);
     for (const inode of new Set(this.names.values())) inode.losePower(prng, sectorBytes);

@@ -18,7 +18,7 @@ import type {
   StoreRange,
   StoreRecord,
 } from '../../../src/ports/index.js';
-import { FileTree, folderOf, type Inode } from './disk-files.js';
+import { FileTree, directoryOf, type Inode } from './disk-files.js';
 import { SimBatch, StoreImage } from './disk-store.js';
 import type { Owner, SimLoop } from './loop.js';
 
@@ -117,7 +117,7 @@ export class SimDisk {
         if (image.lockedBy !== 0 && !this.isOver(image.lockedBy)) {
           return done(coded('LOCKED', `${path} is open in another process`), null);
         }
-        this.tree.makeFolder(path);
+        this.tree.makeDirectory(path);
         image.lockedBy = owner;
         image.open();
         done(null, new SimStore(this, owner, path, image));
@@ -156,7 +156,7 @@ export class SimDisk {
     this.boots++;
     for (const image of this.stores.values()) image.losePower(this.prng);
     this.tree.losePower(this.prng, this.sectorBytes);
-    for (const path of this.stores.keys()) if (!this.tree.hasFolder(path)) this.stores.delete(path);
+    for (const path of this.stores.keys()) if (!this.tree.hasDirectory(path)) this.stores.delete(path);
   }
 
   // --- Faults -----------------------------------------------------------------------------------------------------
@@ -171,9 +171,9 @@ export class SimDisk {
     this.falseWrites.push({ target, kind });
   }
 
-  /** Returns the files in a folder and its subfolders. */
-  filesBelow(folder: string): string[] {
-    return this.tree.filesBelow(folder);
+  /** Returns the files in a directory and its subdirectories. */
+  filesBelow(directory: string): string[] {
+    return this.tree.filesBelow(directory);
   }
 
   /** Returns a copy of a file's content as processes see it, or null if there is no such file. */
@@ -217,7 +217,7 @@ export class SimDisk {
   /** Removes a file durably, as a careless operator would. */
   removeFile(path: string): void {
     this.tree.remove(path);
-    this.tree.syncFolder(folderOf(path));
+    this.tree.syncDirectory(directoryOf(path));
   }
 
   /** Removes everything like `rm -rf`. A process can keep using its open files, which are now unlinked. */
@@ -252,9 +252,9 @@ export class SimDisk {
     return false;
   }
 
-  /** Names in a folder as processes see them. */
-  names(folder: string): string[] {
-    return this.tree.list(folder);
+  /** Names in a directory as processes see them. */
+  names(directory: string): string[] {
+    return this.tree.list(directory);
   }
 
   // --- For the ports ----------------------------------------------------------------------------------------------
@@ -399,7 +399,7 @@ class SimFiles implements Files {
     this.disk.submit(this.owner, `open ${path} ${mode}`, 'readMs', null, () => {
       const found = this.tree.get(path);
       if (mode === 'read' && !found) return done(coded('ENOENT', path), null);
-      if (!found && !this.tree.hasFolder(folderOf(path))) return done(coded('ENOENT', path), null);
+      if (!found && !this.tree.hasDirectory(directoryOf(path))) return done(coded('ENOENT', path), null);
       const inode = found && mode !== 'create' && mode !== 'private' ? found : this.tree.create(path);
       done(null, new SimFile(this.disk, this.owner, path, inode, this.tree, mode === 'synced'));
     });
@@ -417,12 +417,14 @@ class SimFiles implements Files {
     );
   }
 
-  list(folder: string, done: (error: Error | null, names: string[]) => void): void {
-    this.disk.submit(this.owner, `list ${folder}`, 'readMs', null, () => done(null, this.tree.list(folder)));
+  list(directory: string, done: (error: Error | null, names: string[]) => void): void {
+    this.disk.submit(this.owner, `list ${directory}`, 'readMs', null, () =>
+      done(null, this.tree.list(directory)),
+    );
   }
 
-  makeFolder(folder: string, done: Done): void {
-    this.change(`folder ${folder}`, () => this.tree.makeFolder(folder), done);
+  makeDirectory(directory: string, done: Done): void {
+    this.change(`folder ${directory}`, () => this.tree.makeDirectory(directory), done);
   }
 
   rename(from: string, to: string, done: Done): void {
@@ -442,20 +444,20 @@ class SimFiles implements Files {
     this.change(`remove ${path}`, effect, done);
   }
 
-  removeFolder(folder: string, done: Done): void {
+  removeDirectory(directory: string, done: Done): void {
     const effect = (): void => {
-      for (const path of [...this.tree.filesBelow(folder), folder]) this.tree.remove(path);
-      this.disk.removeStore(folder);
+      for (const path of [...this.tree.filesBelow(directory), directory]) this.tree.remove(path);
+      this.disk.removeStore(directory);
     };
-    this.change(`remove ${folder}`, effect, done);
+    this.change(`remove ${directory}`, effect, done);
   }
 
-  syncFolder(folder: string, done: Done): void {
+  syncDirectory(directory: string, done: Done): void {
     const fault = this.disk.takeFault('sync');
     const effect = (): void => {
-      if (!fault) this.tree.syncFolder(folder);
+      if (!fault) this.tree.syncDirectory(directory);
     };
-    this.disk.submit(this.owner, `sync ${folder}`, 'syncMs', effect, () => done(fault));
+    this.disk.submit(this.owner, `sync ${directory}`, 'syncMs', effect, () => done(fault));
   }
 
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void {
@@ -574,9 +576,9 @@ class SimFile implements OpenFile {
     };
   }
 
-  /** Another file in the same folder, which receives this file's misdirected writes. */
+  /** Another file in the same directory, which receives this file's misdirected writes. */
   private elsewhere(): Inode | null {
-    const others = this.tree.filesBelow(folderOf(this.path)).filter((path) => path !== this.path);
+    const others = this.tree.filesBelow(directoryOf(this.path)).filter((path) => path !== this.path);
     return others.length === 0 ? null : this.tree.get(this.disk.chances.pick(others));
   }
 

@@ -16,7 +16,7 @@ import { PlainWorld } from './plain-world.js';
 
 const SHARDS = 2;
 const WRITERS = 6;
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** The pause between a writer's commands while the cluster recovers. */
 const SLOW_PACE_MS = 150;
 
@@ -88,12 +88,12 @@ export class DurabilityWorld extends PlainWorld {
   cutPower(during: DiskWork, isRepeated: boolean): DiskWork[] {
     const before = this.replicasOf(this.machines);
     this.load();
-    this.stepUntil(during, PATIENCE_MS, () => this.isBusyWith(during));
+    this.stepUntil(during, TIMEOUT_MS, () => this.isBusyWith(during));
     const hit = DISK_WORKS.filter((work) => this.isBusyWith(work));
     this.crashAll();
     this.startAll();
     if (isRepeated) {
-      this.stepUntil('recovery', PATIENCE_MS, () => this.isBusyWith('drain of the state'));
+      this.stepUntil('recovery', TIMEOUT_MS, () => this.isBusyWith('drain of the state'));
       this.crashAll();
       this.startAll();
     }
@@ -155,7 +155,7 @@ export class DurabilityWorld extends PlainWorld {
   private load(): void {
     const wanted = this.acknowledged + this.prng.between(20, 150);
     this.startClients(0);
-    this.stepUntil('writes', PATIENCE_MS, () => this.acknowledged >= wanted);
+    this.stepUntil('writes', TIMEOUT_MS, () => this.acknowledged >= wanted);
   }
 
   private crashAll(): void {
@@ -171,7 +171,7 @@ export class DurabilityWorld extends PlainWorld {
     const { cluster } = this;
     this.run(20);
     this.startClients(SLOW_PACE_MS);
-    this.until('healed', PATIENCE_MS, () => {
+    this.until('healed', TIMEOUT_MS, () => {
       assert.equal(cluster.failure, null);
       return whatIsMissing(cluster);
     });
@@ -198,7 +198,7 @@ export class DurabilityWorld extends PlainWorld {
   private replace(gone: Machine): void {
     const { cluster } = this;
     const added = cluster.add(gone);
-    this.until('joined', PATIENCE_MS, () => (cluster.status(added)?.nodeId ? null : 'no node id'));
+    this.until('joined', TIMEOUT_MS, () => (cluster.status(added)?.nodeId ? null : 'no node id'));
     const answer = this.manage({ action: 'remove', node: gone.nodeId });
     assert.ok(typeof answer !== 'string' && answer.plan !== null, JSON.stringify(answer));
     this.settle(({ nodes }) => nodes.find(({ id }) => id === gone.nodeId)?.state === 'removed');

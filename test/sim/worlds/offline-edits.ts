@@ -54,9 +54,9 @@ export function editLog(world: PlainWorld, machine: Machine, edit: (store: LogSt
     crc32,
     entropy: new SeededEntropy(new Prng(machine.nodeId)),
   };
-  const folder = machine.settings.data;
+  const directory = machine.settings.data;
   let isDone = false;
-  openLogStore({ ...ports, folder, sync: true }, (_, store) => {
+  openLogStore({ ...ports, directory, sync: true }, (_, store) => {
     if (store !== null) edit(store);
     store?.flush(() => store.close(() => (isDone = true)));
   });

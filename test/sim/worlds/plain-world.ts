@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 
 import { must, Prng } from '../../../src/base/index.js';
-import { isPlanOver, type Plan } from '../../../src/meta/index.js';
+import { isPlanFinished, type Plan } from '../../../src/meta/index.js';
 import type { AdminRequest, ClusterResponse, ManageResponse, ShardInfo } from '../../../src/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
@@ -164,7 +164,7 @@ export class PlainWorld {
   /** Runs until the plan is done or aborted, and returns it. */
   finish(id: number): Plan {
     const plan = (): Plan => must(this.plan(id), 'plan');
-    this.until(`plan ${id}`, SETTLED_MS, () => (isPlanOver(plan()) ? null : JSON.stringify(plan())));
+    this.until(`plan ${id}`, SETTLED_MS, () => (isPlanFinished(plan()) ? null : JSON.stringify(plan())));
     return plan();
   }
 

@@ -39,7 +39,7 @@ export function checkShape(tree: string): CheckResult {
 function checkFile(file: string, text: string): string[] {
   const problems: string[] = [];
   const lines = text.split('\n').length - 1;
-  // test/structure/generated.test.ts proves that nothing in these folders is written by hand.
+  // test/structure/generated.test.ts proves that nothing in these directories is written by hand.
   if (lines > LINES_MAX && !file.includes('/generated/'))
     problems.push(`${lines} lines; the limit is ${LINES_MAX}, so split the file by subject`);
   if (!hasHeader(file, text)) problems.push('has no header comment that describes its purpose');

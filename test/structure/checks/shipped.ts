@@ -8,10 +8,10 @@ const SHIPPED = ['src', 'chaos', 'console'];
 const RELATIVE_IMPORT = /\b(?:from |import |import\()'(\.[^']*)'/g;
 
 export function checkShipped(tree: string): CheckResult {
-  const files = SHIPPED.filter((folder) => existsSync(path.join(tree, folder)))
-    .flatMap((folder) =>
-      readdirSync(path.join(tree, folder), { recursive: true, encoding: 'utf8' }).map(
-        (name) => `${folder}/${name.replaceAll(path.sep, '/')}`,
+  const files = SHIPPED.filter((directory) => existsSync(path.join(tree, directory)))
+    .flatMap((directory) =>
+      readdirSync(path.join(tree, directory), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `${directory}/${name.replaceAll(path.sep, '/')}`,
       ),
     )
     .filter((file) => /\.tsx?$/.test(file));

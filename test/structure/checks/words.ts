@@ -1,5 +1,5 @@
 /**
- * Bans clocks, randomness, timers and Node.js APIs outside the edge folders, promises in the lower levels, and anything
+ * Bans clocks, randomness, timers and Node.js APIs outside the edge directories, promises in the lower levels, and anything
  * that could make replicas diverge. It checks the syntax tree rather than the text, so comments and strings may mention
  * these names.
  */
@@ -9,31 +9,31 @@ import path from 'node:path';
 import ts from 'typescript';
 
 import type { CheckResult } from './tree.js';
-import { folderOf, sourceFiles, syntaxOf } from './tree.js';
+import { directoryOf, sourceFiles, syntaxOf } from './tree.js';
 
-/** The folders that do I/O. '' stands for the entry points of the program and the SDK, which are in no folder. */
+/** The directories that do I/O. '' stands for the entry points of the program and the SDK, which are in no directory. */
 const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
-/** The folders that may use promises. */
+/** The directories that may use promises. */
 const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
 /** Replicated state and the rules it follows. */
 const DETERMINISTIC = ['base', 'raft', 'kv', 'meta', 'topology'];
 
 interface Ban {
   readonly instead: string;
-  readonly appliesTo: (folder: string) => boolean;
+  readonly appliesTo: (directory: string) => boolean;
 }
 
 const beyondTheEdge: Ban = {
   instead: 'take it from ports/ (Clock, Timers, Entropy)',
-  appliesTo: (folder) => !EDGES.includes(folder),
+  appliesTo: (directory) => !EDGES.includes(directory),
 };
 const inState: Ban = {
   instead: 'replicas must be deterministic: use values from the log entry, and an explicit order',
-  appliesTo: (folder) => DETERMINISTIC.includes(folder),
+  appliesTo: (directory) => DETERMINISTIC.includes(directory),
 };
 const promises: Ban = {
   instead: 'outside the edge folders, use the callbacks of ports instead',
-  appliesTo: (folder) => !MAY_PROMISE.includes(folder),
+  appliesTo: (directory) => !MAY_PROMISE.includes(directory),
 };
 
 const GLOBALS: Readonly<Record<string, Ban>> = {
@@ -68,12 +68,12 @@ export function checkWords(tree: string): CheckResult {
 }
 
 function checkFile(tree: string, file: string): string[] {
-  const folder = folderOf(file);
+  const directory = directoryOf(file);
   const problems: string[] = [];
   const text = readFileSync(path.join(tree, file), 'utf8');
   const source = syntaxOf(file, text);
   const complain = (node: ts.Node, word: string, ban: Ban | undefined): void => {
-    if (!ban?.appliesTo(folder)) return;
+    if (!ban?.appliesTo(directory)) return;
     const { line } = source.getLineAndCharacterOfPosition(node.getStart());
     problems.push(`${file}:${line + 1}: ${word}: ${ban.instead}`);
   };

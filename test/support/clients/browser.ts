@@ -8,7 +8,7 @@ export const NO_BROWSER = 'no chromium on the PATH (Debian: apt-get install chro
 /** The path to Chromium, or undefined if it isn't installed. */
 export const CHROMIUM = (process.env['PATH'] ?? '')
   .split(path.delimiter)
-  .map((folder) => path.join(folder, 'chromium'))
+  .map((directory) => path.join(directory, 'chromium'))
   .find(existsSync);
 
 export function openBrowser(): Promise<Browser> {

@@ -68,7 +68,7 @@ export class FakedCoordinatorWorld {
       else reply();
     },
     isAlive: (node) => !this.dead.has(node),
-    hears: (_, node) => !this.dead.has(node),
+    canReach: (_, node) => !this.dead.has(node),
     leaderOf: (group) => this.leaders.get(group) ?? 0,
     askShard: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),

@@ -42,7 +42,7 @@ const KEYS = ['a', 'b'];
 const CLOCK_OFFSET_MS_MAX = 300;
 const TTL_MS_MAX = 60;
 /** How long to wait without faults: many election timeouts. */
-const PATIENCE_MS = 20 * ELECTION_MS;
+const TIMEOUT_MS = 20 * ELECTION_MS;
 const STEPS_OF_CHECK_MAX = 300_000;
 
 interface Pending {
@@ -204,7 +204,7 @@ export class GroupChaos {
     hosts.peers.healAll();
     hosts.peers.latencyMs = () => 1;
     const waiting = (): boolean => this.connections.some((connection) => !connection.isIdle);
-    for (let waitedMs = 0; waiting() && waitedMs < PATIENCE_MS; waitedMs += 10) world.run(10);
+    for (let waitedMs = 0; waiting() && waitedMs < TIMEOUT_MS; waitedMs += 10) world.run(10);
     for (const connection of this.connections) connection.giveUp();
   }
 
@@ -267,7 +267,7 @@ export class GroupChaos {
 
   private check(): void {
     const slackMs = CLOCK_OFFSET_MS_MAX + TTL_MS_MAX;
-    const bounds = { earlyMs: slackMs, lateMs: slackMs + PATIENCE_MS };
+    const bounds = { earlyMs: slackMs, lateMs: slackMs + TIMEOUT_MS };
     const failure = checkHistory(this.history, bounds, STEPS_OF_CHECK_MAX);
     for (const { asked, output, status } of this.history.operations)
       if (asked.op === 'get' && status === 'ok' && output === null) this.counts.gone++;
@@ -327,9 +327,9 @@ export class GroupChaos {
   /** Requires the condition to become true within a bounded time without faults. */
   private demand(holds: () => boolean, rule: string): void {
     const { world } = this.hosts;
-    const endMs = world.loop.now() + PATIENCE_MS;
+    const endMs = world.loop.now() + TIMEOUT_MS;
     while (!holds()) {
-      if (world.loop.now() >= endMs) throw new GroupViolation(rule, `not within ${PATIENCE_MS} ms: ${rule}`);
+      if (world.loop.now() >= endMs) throw new GroupViolation(rule, `not within ${TIMEOUT_MS} ms: ${rule}`);
       world.run(5);
     }
   }

@@ -68,8 +68,8 @@ function absolute(file) {
   return typeof file === 'string' || Buffer.isBuffer(file) ? path.resolve(String(file)) : '';
 }
 
-function isWithin(file, folder) {
-  return file === folder || file.startsWith(`${folder}/`);
+function isWithin(file, directory) {
+  return file === directory || file.startsWith(`${directory}/`);
 }
 
 function hidePaths(pattern) {

@@ -4,9 +4,9 @@ import { makeEditedBuild } from '../../../chaos/processes/edited-build.js';
 
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
-/** Creates the build in `folder`, and returns the script to run. */
-export function makeNewerBuild(folder: string): string {
-  return makeEditedBuild(folder, {
+/** Creates the build in `directory`, and returns the script to run. */
+export function makeNewerBuild(directory: string): string {
+  return makeEditedBuild(directory, {
     file: 'base/cluster-version.js',
     from: `CLUSTER_VERSION_MAX = ${KNOWN_VERSIONS.max};`,
     to: `CLUSTER_VERSION_MAX = ${NEXT_VERSION};`,

@@ -94,13 +94,13 @@ export class ChaosTalk {
       return;
     }
     const raft = receiver.live;
-    const isStranger =
+    const isOutsideCluster =
       !isMember(raft.configuration, message.from) &&
       message.configurationVersion <= raft.configuration.version;
-    const before = isStranger ? stateOf(receiver) : '';
+    const before = isOutsideCluster ? stateOf(receiver) : '';
     const mustHear = this.mustHear(receiver, message);
     if (!step()) return;
-    if (isStranger) {
+    if (isOutsideCluster) {
       const after = stateOf(receiver);
       const what = `${message.type} of ${message.from}, no member at ${raft.id}, turned ${before} into ${after}`;
       this.checks.demand('strangers move nothing', before === after, what);

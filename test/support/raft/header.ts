@@ -2,5 +2,5 @@
 import type { RaftFrameHeader } from '../../../src/codec/index.js';
 
 export function raftHeader(told: Partial<RaftFrameHeader> & { readonly node: number }): RaftFrameHeader {
-  return { bootNumber: 1, wallMs: 1, mapVersion: 1, endings: null, isShortOfDisk: false, ...told };
+  return { bootNumber: 1, wallMs: 1, mapVersion: 1, endings: null, isLowOnDisk: false, ...told };
 }

@@ -13,10 +13,10 @@ import { build, type Plugin as EsbuildPlugin } from 'esbuild';
 import type { Plugin } from 'vitest/config';
 
 /**
- * Bundles aren't in node_modules, because stack traces omit frames from there. The build deletes leftover folders with
+ * Bundles aren't in node_modules, because stack traces omit frames from there. The build deletes leftover directories with
  * this prefix.
  */
-const FOLDER_PREFIX = path.resolve('dist', '.building-tests-');
+const DIRECTORY_PREFIX = path.resolve('dist', '.building-tests-');
 
 /** Gives each module the `import.meta` of its source file. */
 const ownImportMeta: EsbuildPlugin = {
@@ -36,8 +36,8 @@ const ownImportMeta: EsbuildPlugin = {
  * runs the others.
  */
 async function bundle(files: readonly string[]): Promise<ReadonlyMap<string, string>> {
-  mkdirSync(path.dirname(FOLDER_PREFIX), { recursive: true });
-  const outdir = mkdtempSync(FOLDER_PREFIX);
+  mkdirSync(path.dirname(DIRECTORY_PREFIX), { recursive: true });
+  const outdir = mkdtempSync(DIRECTORY_PREFIX);
   process.once('exit', () => rmSync(outdir, { recursive: true, force: true }));
   const isBuilt = await build({
     entryPoints: files.map((file, i) => ({ in: file, out: `test-${i}` })),

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 const areInstalled = existsSync('test/libraries/node_modules');
 
 /** The adapters use the SDK, so they can't run against a Redis server. */
-const FOLDERS = [
+const DIRECTORIES = [
   'libraries',
   'libraries/queues',
   ...(process.env['REDIS_URL'] === undefined ? ['libraries/adapters'] : []),
@@ -18,5 +18,5 @@ const FOLDERS = [
  * missing.
  */
 export const LIBRARY_TESTS: readonly string[] = areInstalled
-  ? FOLDERS.map((folder) => `test/${folder}/*.test.mjs`)
+  ? DIRECTORIES.map((directory) => `test/${directory}/*.test.mjs`)
   : ['test/libraries/not-installed.ts'];

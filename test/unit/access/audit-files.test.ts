@@ -20,9 +20,9 @@ const EVENT = {
 function openTrail(fileBytesMax: number) {
   const data = mkdtempSync(path.join(os.tmpdir(), 'quorate-audit-'));
   onTestFinished(() => rmSync(data, { recursive: true }));
-  const folder = path.join(data, 'audit');
+  const directory = path.join(data, 'audit');
   const metrics = new MetricsRegistry();
-  const auditFiles = createAuditFiles({ folder, fileBytesMax, filesKept: 2 });
+  const auditFiles = createAuditFiles({ directory, fileBytesMax, filesKept: 2 });
   const trail = new AuditTrail({
     auditFiles,
     metrics,
@@ -34,20 +34,20 @@ function openTrail(fileBytesMax: number) {
     return new Promise((resolve) => trail.flush(resolve));
   };
   const lines = (): unknown[] =>
-    readFileSync(path.join(folder, 'data.jsonl'), 'utf8')
+    readFileSync(path.join(directory, 'data.jsonl'), 'utf8')
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line) as unknown);
-  return { data, folder, metrics, trail, record, lines };
+  return { data, directory, metrics, trail, record, lines };
 }
 
 it('full files are rotated, and a flood does not push out administrative actions', async () => {
-  const { folder, trail, record } = openTrail(4096);
+  const { directory, trail, record } = openTrail(4096);
   trail.record('admin', EVENT, 'ok');
   for (let i = 0; i < 20; i++) await record(10);
-  expect(readdirSync(folder)).toEqual(['admin.jsonl', 'data.jsonl', 'data.jsonl.1', 'data.jsonl.2']);
-  for (const name of readdirSync(folder)) {
-    const { size, mode } = statSync(path.join(folder, name));
+  expect(readdirSync(directory)).toEqual(['admin.jsonl', 'data.jsonl', 'data.jsonl.1', 'data.jsonl.2']);
+  for (const name of readdirSync(directory)) {
+    const { size, mode } = statSync(path.join(directory, name));
     expect(size).toBeLessThanOrEqual(4096);
     if (systemHas('file modes and owners')) expect(mode & 0o777).toBe(0o600);
   }

@@ -174,17 +174,17 @@ it('a gRPC connection that needs a login has none before a correct password, or 
     control: () => undefined,
   });
   const [local, remote] = [new FakeCaller('127.0.0.1:1'), new FakeCaller('10.0.0.9:1')];
-  const lacksLoginAround = (password: string): boolean[] => {
+  const needsLoginAround = (password: string): boolean[] => {
     calls.handlersFor(remote, authorizationOf({ user: 'ann', password }), () => undefined);
-    const meanwhile = calls.lacksLogin(remote);
+    const meanwhile = calls.needsLogin(remote);
     logins.run(2000);
-    return [meanwhile, calls.lacksLogin(remote)];
+    return [meanwhile, calls.needsLogin(remote)];
   };
-  expect([calls.lacksLogin(local), calls.lacksLogin(remote)]).toEqual([false, true]);
-  expect(lacksLoginAround('wrong')).toEqual([true, true]);
-  expect(lacksLoginAround('ann-pw')).toEqual([true, false]);
+  expect([calls.needsLogin(local), calls.needsLogin(remote)]).toEqual([false, true]);
+  expect(needsLoginAround('wrong')).toEqual([true, true]);
+  expect(needsLoginAround('ann-pw')).toEqual([true, false]);
   logins.access.setTable(NO_USERS);
-  expect(calls.lacksLogin(remote)).toBe(true);
+  expect(calls.needsLogin(remote)).toBe(true);
 });
 
 /** One gRPC connection that many clients share, as behind a proxy. */

@@ -27,12 +27,12 @@ class Log {
   private readonly file: string;
 
   constructor(options: Partial<PinoLoggerOptions> = {}) {
-    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-log-'));
-    this.file = path.join(folder, 'log');
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-log-'));
+    this.file = path.join(directory, 'log');
     const descriptor = openSync(this.file, 'w');
     onTestFinished(() => {
       closeSync(descriptor);
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     });
     const clock: Clock = { monoMs: () => this.nowMs, wallMs: () => this.nowMs };
     const logger = (this.logger = createPinoLogger({ level: 'info', descriptor, clock, ...options }));

@@ -150,9 +150,9 @@ describe('OTLP', () => {
   it('sends spans with the headers from the file, and reports why an export fails', async () => {
     const receiver = new OtlpReceiver();
     const url = await receiver.listen();
-    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-otlp-'));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = path.join(folder, 'headers');
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-otlp-'));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const file = path.join(directory, 'headers');
     writeFileSync(file, 'Authorization: Bearer secret\r\n\n');
     expect([await exportTo(url, file), await exportTo(`${url}/own/path`)]).toEqual([null, null]);
     expect(receiver.requests).toMatchObject([

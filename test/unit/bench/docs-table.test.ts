@@ -34,8 +34,8 @@ it('shows the ratio beside both figures', () => {
 it('keeps the figures of other commands when one is measured again', () => {
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-docs-'));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  for (const folder of ['docs/benchmarks', 'docs/reference'])
-    mkdirSync(path.join(root, folder), { recursive: true });
+  for (const directory of ['docs/benchmarks', 'docs/reference'])
+    mkdirSync(path.join(root, directory), { recursive: true });
   for (const file of ['docs/reference/benchmarks.md', 'docs/benchmarks/newest.json'])
     copyFileSync(file, path.join(root, file));
   writeFileSync(path.join(root, 'docs/benchmarks/targets.json'), '{}');

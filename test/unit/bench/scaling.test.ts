@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { SIZES } from '../../../scripts/bench/scaling/curves.js';
-import { AXES, drawScaling, type Scaling } from '../../../scripts/bench/scaling/picture.js';
+import { AXES, drawScaling, type Scaling } from '../../../scripts/bench/scaling/plot.js';
 
 const read = (name: string): string =>
   readFileSync(new URL(`../../../docs/benchmarks/${name}`, import.meta.url), 'utf8');

@@ -35,7 +35,7 @@ it('counts the files of the log, but not checkpoints or the first allocation of 
   expect([counts.logBytes, counts.allBytes]).toEqual([4419, 154_419]);
 });
 
-it('ignores sockets, other folders and failed calls', () => {
+it('ignores sockets, other directories and failed calls', () => {
   const counts = count(
     'write(7<socket:[12]>, "+OK", 3) = 3',
     'write(7</var/log/data2/n1/log/journal>, "a", 1) = 1',

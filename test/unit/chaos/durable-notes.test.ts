@@ -6,16 +6,16 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { cutPower, DurableNotes } from '../../../chaos/cluster/durable-notes.js';
 
-let folder: string;
+let directory: string;
 let data: string;
 
 beforeEach(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-notes-'));
-  data = path.join(folder, 'n1');
+  directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-notes-'));
+  data = path.join(directory, 'n1');
   mkdirSync(`${data}/log/state`, { recursive: true });
   mkdirSync(`${data}/log/entries-000001`);
 });
-afterEach(() => rmSync(folder, { recursive: true }));
+afterEach(() => rmSync(directory, { recursive: true }));
 
 function written(name: string, text: string): string {
   writeFileSync(`${data}/${name}`, text);

@@ -14,11 +14,11 @@ import { evictionNotes, type EvictingCommand } from '../../../chaos/preload/evic
 import { ByteReader, ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
 import type { Item } from '../../../src/kv/index.js';
 
-let folder: string;
+let directory: string;
 beforeEach(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'evictions-'));
+  directory = mkdtempSync(path.join(os.tmpdir(), 'evictions-'));
 });
-afterEach(() => rmSync(folder, { recursive: true }));
+afterEach(() => rmSync(directory, { recursive: true }));
 
 /** A table with these items, by version. */
 function runOver(
@@ -43,7 +43,7 @@ function runOver(
 }
 
 test("a node records the existing items, and leaves its reader's position unchanged", () => {
-  const data = path.join(folder, 'n1');
+  const data = path.join(directory, 'n1');
   const items = new Map([
     [1, { key: 'a', value: 'x' }],
     [2, { key: 'b', value: 'over', expiryMs: 5_000 }],
@@ -53,7 +53,7 @@ test("a node records the existing items, and leaves its reader's position unchan
   evictionNotes(data)(run, 3);
   expect(run.reader.position).toBe(0);
   expect(existsSync(evictionsPath(data))).toBe(true);
-  const evictions = readEvictions([data, path.join(folder, 'n2')], beganNs);
+  const evictions = readEvictions([data, path.join(directory, 'n2')], beganNs);
   expect(evictions).toEqual([{ key: 'a', value: 'x', atNs: expect.any(Number) as number }]);
   expect(readFileSync(evictionsPath(data), 'utf8')).not.toContain('over');
 });

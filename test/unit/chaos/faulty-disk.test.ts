@@ -12,7 +12,7 @@ import { skipWithout } from '../../support/platforms/features.js';
 
 const { O_CREAT, O_DSYNC, O_RDWR, O_TRUNC } = nodeFs.constants;
 
-let folder: string;
+let directory: string;
 let data: string;
 let faults: NodeFaults;
 let fs: typeof nodeFs;
@@ -21,8 +21,8 @@ let notes: DurableNotes;
 let OwnLevel: new (location: string) => ClassicLevel;
 
 beforeEach(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-disk-'));
-  data = path.join(folder, 'n1');
+  directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-disk-'));
+  data = path.join(directory, 'n1');
   mkdirSync(data);
   faults = NO_FAULTS;
   fs = { ...nodeFs };
@@ -35,7 +35,7 @@ beforeEach(() => {
 afterEach(() => {
   vi.restoreAllMocks();
   notes.close();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 /** The first result of a call with a callback. */
@@ -64,7 +64,7 @@ describe('files', () => {
   });
 
   it('of others are left alone', async () => {
-    const file = await opened(`${folder}/a`);
+    const file = await opened(`${directory}/a`);
     faults = { ...NO_FAULTS, freeBytes: 0, holdsSyncs: true };
     await write(file, 'written');
     await told((done) => fs.fdatasync(file, done));

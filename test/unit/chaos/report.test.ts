@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { availabilityOf, during, maxFaultyAtOnce, lengthOf } from '../../../chaos/report/outages.js';
 import { hasPassed } from '../../../chaos/report/report.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
-import { groupsServing, replicaNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/story.js';
+import { groupsServing, replicaNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-answers.js';

@@ -58,9 +58,9 @@ describe('completion', () => {
     // zsh defines compdef only when its completion system is initialized.
     const before = shell === 'zsh' ? 'compdef() { : }\n' : '';
     // The script is too long for an argument.
-    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-completion-'));
-    context.onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = path.join(folder, 'script');
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-completion-'));
+    context.onTestFinished(() => rmSync(directory, { recursive: true }));
+    const file = path.join(directory, 'script');
     writeFileSync(file, `${before}${script}\n${ask}`);
     const { status, stdout, stderr } = spawnSync(shell, [...words, file], { encoding: 'utf8' });
     expect([status, stderr]).toEqual([0, '']);

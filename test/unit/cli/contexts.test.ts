@@ -11,15 +11,15 @@ import { runCommand, type RanCommand } from '../../support/clients/command-line.
 
 const GONE: ControlFailure = { code: 'UNAVAILABLE', message: 'gone' };
 
-let folder: string;
+let directory: string;
 let tls: TlsFiles[] = [];
 beforeEach(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-contexts-'));
+  directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-contexts-'));
   tls = [];
 });
 afterEach(() => {
   vi.unstubAllEnvs();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 /**
@@ -35,7 +35,7 @@ async function run(line: string, gone: readonly string[] = []): Promise<RanComma
     cluster,
     {},
     {
-      findContextsFile: () => Promise.resolve(path.join(folder, 'some', 'contexts.json')),
+      findContextsFile: () => Promise.resolve(path.join(directory, 'some', 'contexts.json')),
       useTls: (files) => Promise.resolve(void tls.push(files)),
     },
   );
@@ -87,7 +87,7 @@ describe('a context', () => {
     await run('context use first');
     expect((await run('context list')).out).toMatch(/^\* +first +n1:1 +no$\n^ +second +n2:1 +yes$/m);
     expect((await run('context remove first')).code).toBe(0);
-    const kept = JSON.parse(readFileSync(path.join(folder, 'some', 'contexts.json'), 'utf8')) as unknown;
+    const kept = JSON.parse(readFileSync(path.join(directory, 'some', 'contexts.json'), 'utf8')) as unknown;
     expect(kept).toMatchObject({ current: '', contexts: { second: { endpoints: ['n2:1'] } } });
     expect((await run('context use first')).code).toBe(2);
   });

@@ -20,11 +20,11 @@ import { restartCommand } from '../../../src/cli/commands/dev/children.js';
 import {
   findRunning,
   forgetRunning,
-  inspectFolder,
-  prepareFolder,
-  wipeFolder,
+  inspectDirectory,
+  prepareDirectory,
+  wipeDirectory,
   writeRunning,
-} from '../../../src/cli/commands/dev/data-folder.js';
+} from '../../../src/cli/commands/dev/data-directory.js';
 import { checkPorts, decideShape, planNodes } from '../../../src/cli/commands/dev/plan.js';
 import type { DevOptions } from '../../../src/cli/commands/dev/plan.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
@@ -74,7 +74,7 @@ describe('the ports', () => {
         moved: '127.0.0.1:7481',
         http: '127.0.0.1:7702',
       },
-      folder: path.join('data', 'dev', 'n3'),
+      directory: path.join('data', 'dev', 'n3'),
     });
     expect(checkPorts(planNodes(OPTIONS, 3))).toBeNull();
   });
@@ -105,38 +105,38 @@ describe('the restart line', () => {
 });
 
 describe('the directory', () => {
-  let folder = '';
+  let directory = '';
   beforeEach(() => {
-    folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-dev-'));
+    directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-dev-'));
   });
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   it('is empty at first, and then belongs to the local cluster and stores its shape', () => {
-    expect(inspectFolder(path.join(folder, 'none'))).toEqual({ kind: 'empty' });
-    expect(inspectFolder(folder)).toEqual({ kind: 'empty' });
-    prepareFolder(folder, SHAPE, []);
-    expect(inspectFolder(folder)).toEqual({ kind: 'ours', shape: SHAPE });
+    expect(inspectDirectory(path.join(directory, 'none'))).toEqual({ kind: 'empty' });
+    expect(inspectDirectory(directory)).toEqual({ kind: 'empty' });
+    prepareDirectory(directory, SHAPE, []);
+    expect(inspectDirectory(directory)).toEqual({ kind: 'ours', shape: SHAPE });
   });
 
   it('is not claimed if it contains other files, with or without a marker', () => {
-    writeFileSync(path.join(folder, 'thesis.txt'), '');
-    expect(inspectFolder(folder)).toMatchObject({
+    writeFileSync(path.join(directory, 'thesis.txt'), '');
+    expect(inspectDirectory(directory)).toMatchObject({
       kind: 'foreign',
       problem: expect.stringContaining('thesis.txt'),
     });
-    prepareFolder(folder, SHAPE, []);
-    expect(inspectFolder(folder)).toMatchObject({ kind: 'foreign' });
+    prepareDirectory(directory, SHAPE, []);
+    expect(inspectDirectory(directory)).toMatchObject({ kind: 'foreign' });
   });
 
   it('is rejected when its shape file is corrupt or newer', () => {
-    const file = path.join(folder, 'dev-settings.json');
+    const file = path.join(directory, 'dev-settings.json');
     writeFileSync(file, '{');
-    expect(inspectFolder(folder)).toMatchObject({
+    expect(inspectDirectory(directory)).toMatchObject({
       kind: 'foreign',
       problem: expect.stringContaining('corrupt'),
     });
     writeFileSync(file, '{"format":2}');
-    expect(inspectFolder(folder)).toMatchObject({
+    expect(inspectDirectory(directory)).toMatchObject({
       kind: 'foreign',
       problem: expect.stringContaining('newer'),
     });
@@ -145,7 +145,7 @@ describe('the directory', () => {
   it('is rejected with what to do next, on standard error, and so are impossible counts', async () => {
     const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
     const run = (...words: string[]): ReturnType<typeof runCommand> =>
-      runCommand(['dev', '--data', folder, ...words], noCluster);
+      runCommand(['dev', '--data', directory, ...words], noCluster);
     expect(await run('--nodes', '2', '--replicas', '3')).toEqual({
       code: 2,
       out: '',
@@ -153,7 +153,7 @@ describe('the directory', () => {
         'quorate: --replicas 3 needs at least that many nodes, but --nodes is 2\n' +
         '  next: use --nodes 3 or --replicas 2\n',
     });
-    writeFileSync(path.join(folder, 'thesis.txt'), '');
+    writeFileSync(path.join(directory, 'thesis.txt'), '');
     const foreign = await run();
     expect(foreign).toMatchObject({ code: 78, out: '' });
     expect(foreign.err).toMatch(
@@ -162,12 +162,12 @@ describe('the directory', () => {
   });
 
   it('has only the files of the local cluster removed by a wipe', () => {
-    prepareFolder(folder, SHAPE, []);
-    mkdirSync(path.join(folder, 'n1'));
-    writeFileSync(path.join(folder, 'n1', 'x'), '');
-    writeFileSync(path.join(folder, 'keep'), '');
-    wipeFolder(folder);
-    expect(readdirSync(folder)).toEqual(['keep']);
+    prepareDirectory(directory, SHAPE, []);
+    mkdirSync(path.join(directory, 'n1'));
+    writeFileSync(path.join(directory, 'n1', 'x'), '');
+    writeFileSync(path.join(directory, 'keep'), '');
+    wipeDirectory(directory);
+    expect(readdirSync(directory)).toEqual(['keep']);
   });
 
   it('is in use only while a listed process exists and its port is open', async () => {
@@ -175,22 +175,22 @@ describe('the directory', () => {
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const grpc = `127.0.0.1:${(server.address() as AddressInfo).port}`;
     const node = { id: 1, pid: process.pid, grpc, resp: 'r', moved: 'm', http: 'h', data: 'n1' };
-    writeRunning(folder, [{ ...node, pid: 2 ** 30 }]);
-    expect(await findRunning(folder)).toBe(0);
-    writeRunning(folder, [node]);
-    expect(await findRunning(folder)).toBe(process.pid);
+    writeRunning(directory, [{ ...node, pid: 2 ** 30 }]);
+    expect(await findRunning(directory)).toBe(0);
+    writeRunning(directory, [node]);
+    expect(await findRunning(directory)).toBe(process.pid);
     await new Promise((resolve) => server.close(resolve));
-    expect(await findRunning(folder)).toBe(0);
+    expect(await findRunning(directory)).toBe(0);
   });
 
   it('lists the running nodes whole, and forgets them', async () => {
-    prepareFolder(folder, SHAPE, []);
+    prepareDirectory(directory, SHAPE, []);
     const addresses = { grpc: 'g', resp: 'r', moved: 'm', http: 'h' };
-    const node = { id: 1, pid: process.pid, ...addresses, data: path.join(folder, 'n1') };
-    writeRunning(folder, [node]);
-    expect(JSON.parse(readFileSync(path.join(folder, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });
-    expect(await findRunning(folder)).toBe(0);
-    forgetRunning(folder);
-    expect(existsSync(path.join(folder, 'dev.json'))).toBe(false);
+    const node = { id: 1, pid: process.pid, ...addresses, data: path.join(directory, 'n1') };
+    writeRunning(directory, [node]);
+    expect(JSON.parse(readFileSync(path.join(directory, 'dev.json'), 'utf8'))).toEqual({ nodes: [node] });
+    expect(await findRunning(directory)).toBe(0);
+    forgetRunning(directory);
+    expect(existsSync(path.join(directory, 'dev.json'))).toBe(false);
   });
 });

@@ -1,4 +1,4 @@
-/** Loading `quorate/client` imports only the SDK's own folders and a few npm packages. */
+/** Loading `quorate/client` imports only the SDK's own directories and a few npm packages. */
 import { describe, expect, it } from 'vitest';
 
 import { graphOf } from '../../support/runner/import-graph.js';

@@ -29,9 +29,9 @@ describe('a write in a session', () => {
     const outcome = outcomeOf(client.increment('n', 5));
     await world.run(4);
     const seen = world.cluster.node(1).seen.at(-1) as SeenOperation;
-    const unheard = new PipelineResponseWriter();
-    unheard.begin();
-    world.cluster.applyOnce(unheard, seen);
+    const silentNodes = new PipelineResponseWriter();
+    silentNodes.begin();
+    world.cluster.applyOnce(silentNodes, seen);
     world.cluster.node(1).crash();
     world.cluster.publish(world.cluster.mapOf(2, 2, [2]));
     await world.run(500);

@@ -150,7 +150,7 @@ describe('raft frames', () => {
   it('without messages are heartbeats of 34 bytes', () => {
     expect(raftFrame([]).length).toBe(RAFT_FRAME_HEADER_BYTES);
     expect(readRaft(raftFrame([]))).toEqual([HEADER]);
-    const short: RaftFrameHeader = { ...HEADER, isShortOfDisk: true };
+    const short: RaftFrameHeader = { ...HEADER, isLowOnDisk: true };
     const writer = new RaftFrameWriter();
     writer.begin(short);
     expect(readRaft(writer.finish())).toEqual([short]);

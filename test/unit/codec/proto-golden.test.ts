@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';
-import { protoFolders } from '../../../src/adapters/grpc/reflection.js';
+import { protoDirectories } from '../../../src/adapters/grpc/reflection.js';
 
 type Facts = Record<string, string>;
 
@@ -39,7 +39,7 @@ function factsOf(file: string): Facts {
     for (const value of type.value ?? []) facts[`${name}.${value.name}`] = String(value.number);
     for (const nested of [...(type.nestedType ?? []), ...(type.enumType ?? [])]) visit(`${name}.`, nested);
   };
-  for (const [name, definition] of Object.entries(loadSync(file, { includeDirs: protoFolders() }))) {
+  for (const [name, definition] of Object.entries(loadSync(file, { includeDirs: protoDirectories() }))) {
     if (typeof definition.type === 'object') {
       visit('', definition.type as Descriptor);
       continue;

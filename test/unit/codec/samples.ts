@@ -8,7 +8,7 @@ export const HEADER: RaftFrameHeader = {
   wallMs: 1_790_000_000_123,
   mapVersion: 2 ** 40 + 5,
   endings: null,
-  isShortOfDisk: false,
+  isLowOnDisk: false,
 };
 
 export const CONFIGURATION: Configuration = {

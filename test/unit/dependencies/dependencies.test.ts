@@ -9,10 +9,10 @@ import { packagesOf, readLockFile } from '../../../scripts/dependencies/locked-p
 it('rejects licenses that are missing, not listed, or allowed only for development', () => {
   expect(licenseProblems(packagesOf(readLockFile()))).toEqual([]);
   const problems = licenseProblems([
-    { name: 'a', folder: 'a', version: '1', isShipped: true },
-    { name: 'b', folder: 'b', version: '1', license: 'GPL-3.0-only', isShipped: false },
-    { name: 'c', folder: 'c', version: '1', license: 'MPL-2.0', isShipped: true },
-    { name: 'd', folder: 'd', version: '1', license: 'MPL-2.0', isShipped: false },
+    { name: 'a', directory: 'a', version: '1', isShipped: true },
+    { name: 'b', directory: 'b', version: '1', license: 'GPL-3.0-only', isShipped: false },
+    { name: 'c', directory: 'c', version: '1', license: 'MPL-2.0', isShipped: true },
+    { name: 'd', directory: 'd', version: '1', license: 'MPL-2.0', isShipped: false },
   ]);
   expect(problems.map((problem) => problem.split(':')[0])).toEqual([
     'a 1 has no license',

@@ -1,6 +1,6 @@
 /** Nodes with wrong wall clocks: who leads, which timestamps are used, how long keys live, and what is reported. */
 import { describe, expect, test } from 'vitest';
-import { CLOCK_OFFSET_MAX_MS, PATIENCE_MS } from '../../../src/host/clocks.js';
+import { CLOCK_OFFSET_MAX_MS, WRONG_CLOCK_GRACE_MS } from '../../../src/host/clocks.js';
 import { getCommand, incrCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
@@ -67,7 +67,7 @@ describe('a clock that jumps', () => {
       const old = hosts.leadBy(1);
       const honest = hosts.node(2).clock;
       old.clock.wallOffsetMs = jumpMs;
-      hosts.pass(PATIENCE_MS - 500);
+      hosts.pass(WRONG_CLOCK_GRACE_MS - 500);
       expect(hosts.leading()?.id).toBe(1);
       hosts.pass(1500);
       expect(hosts.leading()?.id).toBeGreaterThan(1);
@@ -112,7 +112,7 @@ describe('a clock that jumps', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(2);
     for (const node of hosts.nodes) node.clock.wallOffsetMs = 3_600_000;
-    hosts.pass(PATIENCE_MS + 1000);
+    hosts.pass(WRONG_CLOCK_GRACE_MS + 1000);
     expect(hosts.leading()).toBe(leader);
     for (const node of hosts.nodes) {
       expect(node.count('clock_steps_total', { direction: 'forward', followed: 'yes' })).toBe(1);
@@ -147,7 +147,7 @@ describe('a clock that jumps', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     leader.clock.wallOffsetMs = 5000;
-    hosts.pass(PATIENCE_MS - 500);
+    hosts.pass(WRONG_CLOCK_GRACE_MS - 500);
     leader.clock.wallOffsetMs = 0;
     hosts.pass(3000);
     leader.clock.wallOffsetMs = CLOCK_OFFSET_MAX_MS - 100;
@@ -169,7 +169,7 @@ test('a leader with a wrong clock stays the leader if no replica with a better c
   hosts.node(3).clock.wallOffsetMs = 10_000;
   hosts.pass(200);
   hosts.peers.isolate(2);
-  hosts.pass(PATIENCE_MS + 2000);
+  hosts.pass(WRONG_CLOCK_GRACE_MS + 2000);
   expect(hosts.leading()).toBe(leader);
 });
 

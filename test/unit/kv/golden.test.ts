@@ -42,7 +42,7 @@ const OPTIONS = {
   versions: { min: 7, max: 8 },
   scripts: scriptRunner,
 };
-const FOLDER = new URL('../../golden/', import.meta.url);
+const DIRECTORY = new URL('../../golden/', import.meta.url);
 
 const fromHex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 
@@ -280,7 +280,7 @@ interface Sample {
 
 type Golden = Record<keyof typeof LOGS, Sample> & { readonly ids: Readonly<Record<string, number>> };
 
-const readGolden = (file: string): unknown => JSON.parse(readFileSync(new URL(file, FOLDER), 'utf8'));
+const readGolden = (file: string): unknown => JSON.parse(readFileSync(new URL(file, DIRECTORY), 'utf8'));
 const golden = readGolden('kv-v1.json') as Golden;
 
 function sampleOf(entries: readonly Uint8Array[]): Sample {
@@ -326,7 +326,7 @@ test('a command keeps its id, and the pinned log calls every pinned id', () => {
 });
 
 test('the golden files have a request of every op', () => {
-  const others = readdirSync(FOLDER).flatMap(
+  const others = readdirSync(DIRECTORY).flatMap(
     (file) => (readGolden(file) as { 'kv entries'?: string[] })['kv entries'] ?? [],
   );
   const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);

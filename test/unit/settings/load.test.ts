@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
 import {
-  dataFolderOf,
+  dataDirectoryOf,
   describeRespListener,
   describeSettings,
   environmentVariableOf,
@@ -91,8 +91,8 @@ describe('precedence', () => {
   });
 
   it('finds the data directory without what it stores', () => {
-    expect(dataFolderOf(sources({ environment: { QUORATE_DATA: 'a' }, yaml: 'data: b' }))).toBe('a');
-    expect(dataFolderOf(sources({}))).toBe('./data');
+    expect(dataDirectoryOf(sources({ environment: { QUORATE_DATA: 'a' }, yaml: 'data: b' }))).toBe('a');
+    expect(dataDirectoryOf(sources({}))).toBe('./data');
   });
 });
 

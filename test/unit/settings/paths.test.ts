@@ -8,8 +8,8 @@ import { readSettings } from '../../../src/adapters/disk/settings-files.js';
 import type { LoadedSettings, SettingName } from '../../../src/settings/index.js';
 
 const KEY = path.resolve('/etc/n.key');
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate paths '));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate paths '));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 function read(flags: Partial<Record<SettingName, string>>, configPath: string | null = null): LoadedSettings {
   const given = new Map(Object.entries(flags) as [SettingName, string][]);
@@ -30,7 +30,7 @@ it('stores every path of a flag as an absolute one', () => {
   ];
   const { toStore } = read({
     ...Object.fromEntries(names.map((name) => [name, `./${name}`])),
-    data: folder,
+    data: directory,
     'tls.http': `optional,cert=h.crt,key=${KEY}`,
     resp: '127.0.0.1:7379 127.0.0.1:7380,clientAuth=require,ca=../r.crt',
   });
@@ -46,12 +46,12 @@ it('stores every path of a flag as an absolute one', () => {
 it.each(['127.0.0.1:7379,ca=r.crt', '[{ address: "127.0.0.1:7379", tls: ca=r.crt }]'])(
   'reads paths in the settings file relative to that file, with the listener %s',
   (resp) => {
-    const file = path.join(folder, 'q.yaml');
+    const file = path.join(directory, 'q.yaml');
     writeFileSync(file, `data: n1\nresp: ${resp}\ntls: { cert: n.crt, key: '${KEY}', ca: ca.crt }\n`);
     expect(read({}, file).settings).toMatchObject({
-      data: path.join(folder, 'n1'),
-      resp: [{ tls: `ca=${path.join(folder, 'r.crt')}` }],
-      tls: { cert: path.join(folder, 'n.crt'), key: KEY },
+      data: path.join(directory, 'n1'),
+      resp: [{ tls: `ca=${path.join(directory, 'r.crt')}` }],
+      tls: { cert: path.join(directory, 'n.crt'), key: KEY },
     });
   },
 );

@@ -58,7 +58,7 @@ class Story {
       lives: 1,
       life: { owner: nodeId },
       disk: {
-        names: (folder: string) => (folder.endsWith('g1') && this.files.includes(nodeId) ? ['f'] : []),
+        names: (directory: string) => (directory.endsWith('g1') && this.files.includes(nodeId) ? ['f'] : []),
       },
     }));
     const status = ({ nodeId }: { readonly nodeId: number }) => ({

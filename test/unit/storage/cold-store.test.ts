@@ -92,14 +92,14 @@ describe('the store', () => {
 
 describe('the disk', () => {
   const finished = (work: (done: Done) => void): Promise<Error | null> => new Promise(work);
-  const temporaryFolder = (): string => {
-    const folder = mkdtempSync(join(tmpdir(), 'quorate-cold-'));
-    onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-    return folder;
+  const temporaryDirectory = (): string => {
+    const directory = mkdtempSync(join(tmpdir(), 'quorate-cold-'));
+    onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+    return directory;
   };
 
   test.each<[string, () => ColdDisk]>([
-    ['LevelDB', () => levelColdDisks(100)(temporaryFolder())],
+    ['LevelDB', () => levelColdDisks(100)(temporaryDirectory())],
     ['the one in memory', () => createMemoryStorage().openColdDisk('')],
     ['the simulated one', () => new SimColdDisk(systemTimers, new Prng(1))],
   ])('%s writes, deletes, and clears a range', async (_name, open) => {
@@ -113,9 +113,9 @@ describe('the disk', () => {
   });
 
   test('LevelDB deletes what an earlier process left, and creates nothing without a write', async () => {
-    const folder = temporaryFolder();
-    writeFileSync(join(folder, 'CURRENT'), 'torn');
-    expect(await finished((done) => levelColdDisks(100)(folder).close(done))).toBe(null);
-    expect(existsSync(folder)).toBe(false);
+    const directory = temporaryDirectory();
+    writeFileSync(join(directory, 'CURRENT'), 'torn');
+    expect(await finished((done) => levelColdDisks(100)(directory).close(done))).toBe(null);
+    expect(existsSync(directory)).toBe(false);
   });
 });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { DiskGuard, type DiskState } from '../../../src/storage/index.js';
-import { FOLDER, StorageWorld } from './harness.js';
+import { DIRECTORY, StorageWorld } from './harness.js';
 
 const MIB = 1024 * 1024;
 
@@ -48,8 +48,9 @@ it('E63 creates a ballast file if there is space for it, and deletes it once', (
   const { guard } = makeGuard(world);
   world.do((done) => guard.start(done));
   const size = (): number | null =>
-    world.wait<Uint8Array | null>((done) => world.disk.files(world.owner).readAll(`${FOLDER}/ballast`, done))
-      ?.length ?? null;
+    world.wait<Uint8Array | null>((done) =>
+      world.disk.files(world.owner).readAll(`${DIRECTORY}/ballast`, done),
+    )?.length ?? null;
   expect(size()).toBe(MIB);
   world.do((done) => guard.giveUpBallast(done));
   expect(size()).toBeNull();
@@ -62,13 +63,13 @@ it('does without a ballast file on a disk that is nearly full, or that fills up 
   world.disk.freeBytes = 51 * MIB;
   const { guard } = makeGuard(world);
   world.do((done) => guard.start(done));
-  expect(world.disk.names(FOLDER)).not.toContain('ballast');
+  expect(world.disk.names(DIRECTORY)).not.toContain('ballast');
   guard.stop();
 
   const other = makeWorld();
   other.disk.failNext('file', 'ENOSPC');
   const { guard: second } = makeGuard(other);
   other.do((done) => second.start(done));
-  expect(other.disk.names(FOLDER)).not.toContain('ballast');
+  expect(other.disk.names(DIRECTORY)).not.toContain('ballast');
   expect(other.lines.some((line) => line.event === 'could not create the ballast file')).toBe(true);
 });

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 import { decodeUtf8, encodeUtf8, type VersionRange } from '../../../src/base/index.js';
 import { raiseFormat } from '../../../src/storage/index.js';
 import { checkFormat, writeFormat } from '../../../src/storage/format-file.js';
-import { FOLDER, StorageWorld } from './harness.js';
+import { DIRECTORY, StorageWorld } from './harness.js';
 
 const golden = JSON.parse(
   readFileSync(new URL('../../golden/folder-v8.json', import.meta.url), 'utf8'),
@@ -14,18 +14,18 @@ const golden = JSON.parse(
 
 const BOTH: VersionRange = { min: 1, max: 2 };
 
-class Folder {
+class Directory {
   readonly world = new StorageWorld();
   private readonly files = this.world.disk.files(this.world.owner);
 
   constructor() {
-    this.world.do((done) => this.files.makeFolder(FOLDER, done));
-    this.world.do((done) => this.files.syncFolder('/', done));
+    this.world.do((done) => this.files.makeDirectory(DIRECTORY, done));
+    this.world.do((done) => this.files.syncDirectory('/', done));
   }
 
   write(text: string): void {
     this.world.do((done) =>
-      this.files.open(`${FOLDER}/FORMAT`, 'create', (error, file) => {
+      this.files.open(`${DIRECTORY}/FORMAT`, 'create', (error, file) => {
         if (error || !file) return done(error);
         file.write(0, encodeUtf8(text), done);
       }),
@@ -35,7 +35,7 @@ class Folder {
   read(): string {
     return decodeUtf8(
       this.world.wait<Uint8Array | null>((done) =>
-        this.files.readAll(`${FOLDER}/FORMAT`, done),
+        this.files.readAll(`${DIRECTORY}/FORMAT`, done),
       ) as Uint8Array,
     );
   }
@@ -43,7 +43,7 @@ class Folder {
   /** Returns the error's code and message, or '' if the directory is accepted. */
   check(known = BOTH): string {
     let said = 'no answer';
-    checkFormat(this.files, FOLDER, known, (error) => {
+    checkFormat(this.files, DIRECTORY, known, (error) => {
       said = error === null ? '' : `${String((error as { code?: unknown } & Error).code)}: ${error.message}`;
     });
     this.world.settle();
@@ -51,36 +51,36 @@ class Folder {
   }
 
   born(version: number): void {
-    this.world.do((done) => writeFormat(this.files, FOLDER, version, done));
+    this.world.do((done) => writeFormat(this.files, DIRECTORY, version, done));
   }
 
   raise(version: number): void {
-    this.world.do((done) => raiseFormat(this.files, FOLDER, version, done));
+    this.world.do((done) => raiseFormat(this.files, DIRECTORY, version, done));
   }
 }
 
 it('is written and read as in the golden file', () => {
-  const folder = new Folder();
-  folder.born(2);
-  expect(folder.read()).toBe(golden['FORMAT']);
-  folder.write(golden['FORMAT'] ?? '');
-  expect(folder.check()).toBe('');
+  const directory = new Directory();
+  directory.born(2);
+  expect(directory.read()).toBe(golden['FORMAT']);
+  directory.write(golden['FORMAT'] ?? '');
+  expect(directory.check()).toBe('');
 });
 
 it('E125 a directory with an unknown cluster version is rejected with an error that explains what to do', () => {
-  const folder = new Folder();
-  folder.born(3);
-  expect(folder.check()).toMatch(
+  const directory = new Directory();
+  directory.born(3);
+  expect(directory.check()).toMatch(
     /^UNSUPPORTED_VERSION: .*has cluster version 3, but this build supports 1 to 2: run a newer/,
   );
-  expect(folder.check({ min: 4, max: 5 })).toMatch(
+  expect(directory.check({ min: 4, max: 5 })).toMatch(
     /^UNSUPPORTED_VERSION: .* upgrade through a build that supports both/,
   );
-  expect(folder.check({ min: 3, max: 3 })).toBe('');
+  expect(directory.check({ min: 3, max: 3 })).toBe('');
 });
 
 it('a directory in an older format is rejected, and the error mentions export and import', () => {
-  const folder = new Folder();
+  const directory = new Directory();
   for (const text of [
     'quorate format 3\ncluster version 7\n',
     'quorate format 4\ncluster version 7\n',
@@ -91,44 +91,44 @@ it('a directory in an older format is rejected, and the error mentions export an
     'quorate format 1\n',
     'quorate format 0',
   ]) {
-    folder.write(text);
-    expect(folder.check()).toMatch(/^OLD_FORMAT: .*old build.*quorate export.*this build.*quorate import/);
+    directory.write(text);
+    expect(directory.check()).toMatch(/^OLD_FORMAT: .*old build.*quorate export.*this build.*quorate import/);
   }
 });
 
 it('a directory in a newer format is rejected with an error code, whatever else its file contains', () => {
-  const folder = new Folder();
+  const directory = new Directory();
   for (const text of ['quorate format 9\n', 'quorate format 77\nsomething\nnew']) {
-    folder.write(text);
-    expect(folder.check()).toMatch(/^NEWER_FORMAT: .*format 8; use a newer version/);
+    directory.write(text);
+    expect(directory.check()).toMatch(/^NEWER_FORMAT: .*format 8; use a newer version/);
   }
   for (const text of ['quorate format\n', 'quorate format 8\n']) {
-    folder.write(text);
-    expect(folder.check()).toMatch(/^UNKNOWN_FORMAT/);
+    directory.write(text);
+    expect(directory.check()).toMatch(/^UNKNOWN_FORMAT/);
   }
 });
 
 it('its cluster version is raised and never lowered', () => {
-  const folder = new Folder();
-  folder.born(1);
-  folder.raise(2);
-  expect(folder.read()).toBe(golden['FORMAT']);
-  folder.raise(1);
-  expect(folder.read()).toBe(golden['FORMAT']);
+  const directory = new Directory();
+  directory.born(1);
+  directory.raise(2);
+  expect(directory.read()).toBe(golden['FORMAT']);
+  directory.raise(1);
+  expect(directory.read()).toBe(golden['FORMAT']);
 });
 
 it('E125 after a power loss at any step of a raise the file is complete, with the old or the new version', () => {
   for (let steps = 0; steps < 12; steps++) {
-    const folder = new Folder();
-    folder.born(1);
-    folder.world.settle();
+    const directory = new Directory();
+    directory.born(1);
+    directory.world.settle();
     let isDone = false;
-    raiseFormat(folder.world.disk.files(folder.world.owner), FOLDER, 2, () => (isDone = true));
-    for (let i = 0; i < steps; i++) folder.world.loop.step();
-    folder.world.endLife('power');
+    raiseFormat(directory.world.disk.files(directory.world.owner), DIRECTORY, 2, () => (isDone = true));
+    for (let i = 0; i < steps; i++) directory.world.loop.step();
+    directory.world.endLife('power');
     const text = decodeUtf8(
-      folder.world.wait<Uint8Array | null>((done) =>
-        folder.world.disk.files(folder.world.owner).readAll(`${FOLDER}/FORMAT`, done),
+      directory.world.wait<Uint8Array | null>((done) =>
+        directory.world.disk.files(directory.world.owner).readAll(`${DIRECTORY}/FORMAT`, done),
       ) as Uint8Array,
     );
     expect(['1', '2'].map((v) => `quorate format 8\ncluster version ${v}\n`)).toContain(text);

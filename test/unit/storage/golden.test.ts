@@ -21,7 +21,7 @@ import {
 } from '../../../src/codec/index.js';
 import type { SnapshotLoader } from '../../../src/ports/index.js';
 import type { CheckpointMeta } from '../../../src/storage/index.js';
-import { CONFIGURATION, FOLDER, StorageWorld } from './harness.js';
+import { CONFIGURATION, DIRECTORY, StorageWorld } from './harness.js';
 
 const golden = JSON.parse(
   readFileSync(new URL('../../golden/disk-v1.json', import.meta.url), 'utf8'),
@@ -107,11 +107,11 @@ describe('records on disk, version 1', () => {
 
   it('are decoded from the golden file: a whole checkpoint', () => {
     const world = new StorageWorld();
-    const folder = `${FOLDER}/checkpoints/g3`;
+    const directory = `${DIRECTORY}/checkpoints/g3`;
     const files = world.disk.files(world.owner);
-    world.do((done) => files.makeFolder(folder, done));
+    world.do((done) => files.makeDirectory(directory, done));
     world.do((done) =>
-      files.open(`${folder}/100-4.ckpt`, 'create', (error, file) => {
+      files.open(`${directory}/100-4.ckpt`, 'create', (error, file) => {
         if (error || !file) return done(error);
         file.write(0, unhex(golden['checkpoint file']), done);
       }),

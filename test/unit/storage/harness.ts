@@ -28,11 +28,11 @@ import { SIM_LOG_SIZES, SimDisk, type SimDiskOptions } from '../../sim/world/dis
 import { SimLoop, type Owner } from '../../sim/world/loop.js';
 import { SeededEntropy } from '../../sim/world/ports.js';
 
-export const FOLDER = '/data';
+export const DIRECTORY = '/data';
 export const STORE = '/data/log/state';
 export const JOURNAL = '/data/log/journal';
 /** Longer than any operation here takes, but shorter than a test's timeout. */
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 export const CONFIGURATION: Configuration = {
   version: 1,
@@ -103,7 +103,7 @@ export class StorageWorld {
 
   get ports() {
     return {
-      folder: FOLDER,
+      directory: DIRECTORY,
       files: this.disk.files(this.owner),
       crc32,
       compressor: lz4Compressor,
@@ -134,7 +134,7 @@ export class StorageWorld {
       result = { error, value };
     });
     returned = true;
-    const limit = this.loop.now() + PATIENCE_MS;
+    const limit = this.loop.now() + TIMEOUT_MS;
     while (!result && this.loop.step(limit)) {
       /* until the callback has fired */
     }
@@ -242,8 +242,8 @@ export function textOf(entry: Entry): string {
 
 /** The paths of the generations on disk, oldest first. */
 export function generationsOf(world: StorageWorld): string[] {
-  const names = world.disk.names(`${FOLDER}/log`).filter((name) => name.startsWith('entries-'));
-  return names.map((name) => `${FOLDER}/log/${name}`);
+  const names = world.disk.names(`${DIRECTORY}/log`).filter((name) => name.startsWith('entries-'));
+  return names.map((name) => `${DIRECTORY}/log/${name}`);
 }
 
 /** Flips a bit in a batch of the journal. The opening batch has number 1, and isn't in the journal. */

@@ -128,14 +128,14 @@ describe('LZ4', () => {
     async (name, context) => {
       if (name === 'lz4-napi' && fastCompressor === lz4Compressor) context.skip(NO_NATIVE);
       if (!hasTool) context.skip(NO_TOOL);
-      const folder = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
-      onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+      const directory = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
+      onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
       const store = openCheckpoints({
         ...new StorageWorld().ports,
         clock: systemClock,
         timers: systemTimers,
         metrics: new MetricsRegistry(),
-        folder,
+        directory,
         files: nodeFiles,
         crc32,
         compressor: name === 'lz4js' ? lz4Compressor : fastCompressor,
@@ -156,7 +156,7 @@ describe('LZ4', () => {
       await new Promise<void>((resolve, reject) =>
         store.write(meta, source, (error) => (error ? reject(error) : resolve())),
       );
-      const read = spawnSync('lz4', ['-d', '-c', `${folder}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e7 });
+      const read = spawnSync('lz4', ['-d', '-c', `${directory}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e7 });
       expect(read.status).toBe(0);
       expect(Buffer.compare(read.stdout, Buffer.concat(chunks))).toBe(0);
     },

@@ -5,12 +5,12 @@ import { Reachability } from '../../../src/topology/index.js';
 
 test('a node without a report reaches all others, and a later report replaces an earlier one', () => {
   const hearing = new Reachability();
-  expect(hearing.hears(1, 2)).toBe(true);
+  expect(hearing.canReach(1, 2)).toBe(true);
   hearing.report(1, 7, [2, 3]);
-  expect([2, 3, 4].map((node) => hearing.hears(1, node))).toEqual([false, false, true]);
-  expect(hearing.hears(2, 3)).toBe(true);
+  expect([2, 3, 4].map((node) => hearing.canReach(1, node))).toEqual([false, false, true]);
+  expect(hearing.canReach(2, 3)).toBe(true);
   hearing.report(1, 7, []);
-  expect(hearing.hears(1, 2)).toBe(true);
+  expect(hearing.canReach(1, 2)).toBe(true);
 });
 
 test('a repeated report does not count as a change, and is not passed on', () => {
@@ -24,8 +24,8 @@ test('a repeated report does not count as a change, and is not passed on', () =>
 
 test('late, repeated and reordered reports change nothing; a report of a newer start of the node replaces all', () => {
   const teller = new Reachability();
-  const told = [[2], [2, 3], [3]].map((unheard) => {
-    teller.report(1, 7, unheard);
+  const told = [[2], [2, 3], [3]].map((silentNodes) => {
+    teller.report(1, 7, silentNodes);
     return teller.list()[0] ?? expect.unreachable();
   });
   teller.report(1, 8, []);
@@ -37,10 +37,10 @@ test('late, repeated and reordered reports change nothing; a report of a newer s
   ]) {
     const hearing = new Reachability();
     for (const i of order) hearing.merge(told[i] ?? expect.unreachable());
-    expect([2, 3].map((node) => hearing.hears(1, node))).toEqual([true, false]);
+    expect([2, 3].map((node) => hearing.canReach(1, node))).toEqual([true, false]);
     hearing.merge(restarted);
     for (const statement of told) hearing.merge(statement);
-    expect([2, 3].map((node) => hearing.hears(1, node))).toEqual([true, true]);
+    expect([2, 3].map((node) => hearing.canReach(1, node))).toEqual([true, true]);
   }
 });
 

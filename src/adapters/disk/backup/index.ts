@@ -3,7 +3,7 @@
  * an HTTP API job.
  */
 import { QuorateError } from '../../../base/index.js';
-import { FolderStore } from './folder-store.js';
+import { DirectoryStore } from './directory-store.js';
 import type { S3Store } from './s3-store.js';
 
 export { createTarWriter, packArchive, readTarEntry } from './archive.js';
@@ -17,8 +17,8 @@ const S3_PACKAGE = '@aws-sdk/client-s3';
 const S3_PACKAGE_VERSION = '3.1194.0';
 
 /** `target` is `s3://BUCKET/PATH` or a directory path. This doesn't read or write anything yet. */
-export async function openStore(target: string): Promise<FolderStore | S3Store> {
-  if (!target.startsWith('s3://')) return new FolderStore(target);
+export async function openStore(target: string): Promise<DirectoryStore | S3Store> {
+  if (!target.startsWith('s3://')) return new DirectoryStore(target);
   return (await import('./s3-store.js').catch(explainMissingPackage)).S3Store.open(target);
 }
 

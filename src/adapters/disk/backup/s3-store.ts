@@ -62,10 +62,10 @@ export class S3Store {
     url: string,
     private readonly client: S3Client,
   ) {
-    const [bucket = '', ...folders] = url.slice('s3://'.length).split('/').filter(Boolean);
-    this.name = `s3://${[bucket, ...folders].join('/')}`;
+    const [bucket = '', ...directories] = url.slice('s3://'.length).split('/').filter(Boolean);
+    this.name = `s3://${[bucket, ...directories].join('/')}`;
     this.bucket = bucket;
-    this.prefix = folders.map((folder) => `${folder}/`).join('');
+    this.prefix = directories.map((directory) => `${directory}/`).join('');
   }
 
   static async open(url: string): Promise<S3Store> {

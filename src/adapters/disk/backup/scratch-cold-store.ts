@@ -23,7 +23,7 @@ export class ScratchColdStore implements ColdStore {
   private bytes = 0;
   private readonly length = new Uint8Array(LENGTH_BYTES);
 
-  constructor(private readonly folder: string) {}
+  constructor(private readonly directory: string) {}
 
   createSpace(): ColdSpace {
     let maps: (Map<number, number> | undefined)[] = [];
@@ -63,7 +63,7 @@ export class ScratchColdStore implements ColdStore {
   }
 
   private create(): number {
-    const name = path.join(this.folder, `quorate-cold-${randomUUID()}.tmp`);
+    const name = path.join(this.directory, `quorate-cold-${randomUUID()}.tmp`);
     const file = openSync(name, 'wx+', 0o600);
     unlinkSync(name);
     return file;
@@ -83,7 +83,7 @@ export class ScratchColdStore implements ColdStore {
   private fail(what: string): never {
     throw new QuorateError(
       'REFUSED',
-      `can't use the temporary file for cold keys in ${this.folder}: ${what}`,
+      `can't use the temporary file for cold keys in ${this.directory}: ${what}`,
       {
         next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",
       },

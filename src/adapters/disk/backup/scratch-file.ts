@@ -9,8 +9,8 @@ export class ScratchFile {
   private constructor(private readonly handle: FileHandle) {}
 
   /** Each file gets its own name, because on Windows a deleted file may keep its name until it is closed. */
-  static async open(folder: string): Promise<ScratchFile> {
-    const path = `${folder}/upload-${randomUUID()}.tmp`;
+  static async open(directory: string): Promise<ScratchFile> {
+    const path = `${directory}/upload-${randomUUID()}.tmp`;
     const handle = await open(path, 'wx+', 0o600);
     try {
       await rm(path);

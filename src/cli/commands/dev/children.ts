@@ -102,7 +102,7 @@ export class NodeProcess {
  * Passes every address as a flag, so that restarting with different `--base-*` ports overrides the stored addresses.
  */
 function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[] {
-  const words = ['server', '--data', node.folder];
+  const words = ['server', '--data', node.directory];
   const { grpc, peer, resp, moved, http } = node.addresses;
   words.push(
     '--grpc',
@@ -122,7 +122,7 @@ function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[
 
 /** The command that restarts a node. The node's settings are stored in its data directory. */
 export function restartCommand(launcher: Launcher, node: PlannedNode): string {
-  return commandLine(launcher, ['server', '--data', node.folder]);
+  return commandLine(launcher, ['server', '--data', node.directory]);
 }
 
 /** The command line that runs this program with `words`, as a user would type it in the current directory. */
@@ -148,12 +148,12 @@ const POLL_MS = 50;
  * The pids of this user's servers with one of these data directories, without their child processes. This finds nodes
  * that the user restarted by hand, which are not children of `quorate dev`. It finds none on systems other than Linux.
  */
-export function findServers(platform: Platform, folders: readonly string[]): number[] {
-  if (folders.length === 0) return [];
-  const wanted = new Set(folders.map(realPath));
-  const servers = platform.listProcesses('server').filter(({ words, workingFolder }) => {
-    const folder = dataFolderIn(words);
-    return folder !== undefined && wanted.has(realPath(path.resolve(workingFolder, folder)));
+export function findServers(platform: Platform, directories: readonly string[]): number[] {
+  if (directories.length === 0) return [];
+  const wanted = new Set(directories.map(realPath));
+  const servers = platform.listProcesses('server').filter(({ words, workingDirectory }) => {
+    const directory = dataDirectoryIn(words);
+    return directory !== undefined && wanted.has(realPath(path.resolve(workingDirectory, directory)));
   });
   return servers
     .filter(({ parentPid }) => !servers.some(({ pid }) => pid === parentPid))
@@ -161,17 +161,21 @@ export function findServers(platform: Platform, folders: readonly string[]): num
 }
 
 /** Shuts down the servers with these data directories gracefully, and kills those that take too long. */
-export async function stopServers(platform: Platform, folders: readonly string[]): Promise<void> {
+export async function stopServers(platform: Platform, directories: readonly string[]): Promise<void> {
   const endMs = performance.now() + STOP_MS_MAX;
-  signalServers(platform, folders, 'SIGTERM');
-  while (findServers(platform, folders).length > 0) {
-    if (performance.now() > endMs) return signalServers(platform, folders, 'SIGKILL');
+  signalServers(platform, directories, 'SIGTERM');
+  while (findServers(platform, directories).length > 0) {
+    if (performance.now() > endMs) return signalServers(platform, directories, 'SIGKILL');
     await sleep(POLL_MS);
   }
 }
 
-export function signalServers(platform: Platform, folders: readonly string[], signal: NodeJS.Signals): void {
-  for (const pid of findServers(platform, folders)) {
+export function signalServers(
+  platform: Platform,
+  directories: readonly string[],
+  signal: NodeJS.Signals,
+): void {
+  for (const pid of findServers(platform, directories)) {
     try {
       process.kill(pid, signal);
     } catch {
@@ -180,17 +184,17 @@ export function signalServers(platform: Platform, folders: readonly string[], si
   }
 }
 
-function dataFolderIn(words: readonly string[]): string | undefined {
+function dataDirectoryIn(words: readonly string[]): string | undefined {
   const flags = words
     .slice(words.indexOf('server'))
     .flatMap((word) => (word.startsWith('--data=') ? ['--data', word.slice('--data='.length)] : word));
   return flags.includes('--data') ? flags[flags.indexOf('--data') + 1] : undefined;
 }
 
-function realPath(folder: string): string {
+function realPath(directory: string): string {
   try {
-    return realpathSync(folder);
+    return realpathSync(directory);
   } catch {
-    return path.resolve(folder); // an in-memory node creates no directory
+    return path.resolve(directory); // an in-memory node creates no directory
   }
 }

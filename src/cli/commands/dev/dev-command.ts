@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 
 import { countBetween } from '../../runtime/arguments.js';
 import { withExamples, type CommandSetup } from '../../runtime/command-setup.js';
-import { DEV_DATA } from './data-folder.js';
+import { DEV_DATA } from './data-directory.js';
 import type { DevListener, DevOptions } from './plan.js';
 
 /** The listener for Redis Cluster clients uses the node's RESP port plus this offset. */

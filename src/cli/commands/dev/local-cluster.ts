@@ -31,13 +31,13 @@ import {
   findRunning,
   forgetRunning,
   hasNodeData,
-  inspectFolder,
+  inspectDirectory,
   isAlive,
-  nodeFolders,
-  prepareFolder,
-  wipeFolder,
+  nodeDirectories,
+  prepareDirectory,
+  wipeDirectory,
   writeRunning,
-} from './data-folder.js';
+} from './data-directory.js';
 import {
   checkPorts,
   decideShape,
@@ -58,7 +58,7 @@ const INIT_DEADLINE_MS = 60_000;
 const PROGRESS_MS = 2_000;
 /** The most ports that one server's processes can need. */
 const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
-const OTHER_FOLDER = 'choose a different directory with --data DIR';
+const OTHER_DIRECTORY = 'choose a different directory with --data DIR';
 
 export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promise<number> {
   const prepared = await prepare(options);
@@ -77,20 +77,21 @@ type Prepared =
 
 /** Checks everything that can be checked before a process is started or a file changed. */
 async function prepare(options: DevOptions): Promise<Prepared> {
-  const folder = inspectFolder(options.data);
-  if (folder.kind === 'foreign') {
-    return { problem: folder.problem, next: OTHER_FOLDER, exitCode: EXIT_CODES.refused };
+  const directory = inspectDirectory(options.data);
+  if (directory.kind === 'foreign') {
+    return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.refused };
   }
   const runningPid = await findRunning(options.data);
   if (runningPid !== 0) {
     const problem = `${options.data} is in use by process ${runningPid}`;
     return {
       problem,
-      next: `stop the cluster that is running there, or ${OTHER_FOLDER}`,
+      next: `stop the cluster that is running there, or ${OTHER_DIRECTORY}`,
       exitCode: EXIT_CODES.refused,
     };
   }
-  const stored = folder.kind === 'ours' && !options.fresh && hasNodeData(options.data) ? folder.shape : null;
+  const stored =
+    directory.kind === 'ours' && !options.fresh && hasNodeData(options.data) ? directory.shape : null;
   // An in-memory cluster leaves an earlier cluster's data on disk untouched.
   const isInMemory = options.storage === 'memory';
   const kept = isInMemory ? null : stored;
@@ -103,8 +104,8 @@ async function prepare(options: DevOptions): Promise<Prepared> {
   if (portProblem !== null) return { ...portProblem, exitCode: EXIT_CODES.usage };
   const taken = await findPortInUse(nodes);
   if (taken !== null) return { ...taken, exitCode: EXIT_CODES.port_in_use };
-  if (options.fresh && folder.kind === 'ours') wipeFolder(options.data);
-  prepareFolder(
+  if (options.fresh && directory.kind === 'ours') wipeDirectory(options.data);
+  prepareDirectory(
     options.data,
     isInMemory ? (stored ?? decided.shape) : decided.shape,
     nodes.map((node) => node.logFile),
@@ -139,7 +140,7 @@ class LocalCluster {
         this.finish();
       },
       onEndNow: () => {
-        signalServers(this.deps.platform, this.vacatedFolders(), 'SIGKILL');
+        signalServers(this.deps.platform, this.vacatedDirectories(), 'SIGKILL');
         this.children.forEach((child) => child.kill());
       },
     });
@@ -208,7 +209,7 @@ class LocalCluster {
         resp: node.addresses.resp,
         moved: node.addresses.moved,
         http: node.addresses.http,
-        data: node.folder,
+        data: node.directory,
       })),
     );
     this.deps.print(
@@ -282,7 +283,7 @@ class LocalCluster {
     );
     if (
       this.children.every((other) => other.ending) &&
-      findServers(this.deps.platform, this.vacatedFolders()).length === 0
+      findServers(this.deps.platform, this.vacatedDirectories()).length === 0
     ) {
       this.deps.printError('quorate: all nodes have exited');
       this.deps.printError(
@@ -304,7 +305,7 @@ class LocalCluster {
 
   /** Stops all nodes at the same time, so that they don't try to transfer leadership to each other. */
   private async stopAll(): Promise<void> {
-    const restarted = this.vacatedFolders();
+    const restarted = this.vacatedDirectories();
     await Promise.all([
       stopServers(this.deps.platform, restarted),
       ...this.children.map((child) => child.stop()),
@@ -314,12 +315,15 @@ class LocalCluster {
   }
 
   /** The data directories that no child process is using. The user may have restarted or added those nodes by hand. */
-  private vacatedFolders(): string[] {
+  private vacatedDirectories(): string[] {
     if (!this.wasReady) return [];
-    const inUse = this.children.filter(({ ending }) => !ending).map(({ node }) => node.folder);
+    const inUse = this.children.filter(({ ending }) => !ending).map(({ node }) => node.directory);
     // An in-memory node creates no directory.
-    const all = new Set([...this.nodes.map(({ folder }) => folder), ...nodeFolders(this.options.data)]);
-    return [...all].filter((folder) => !inUse.includes(folder));
+    const all = new Set([
+      ...this.nodes.map(({ directory }) => directory),
+      ...nodeDirectories(this.options.data),
+    ]);
+    return [...all].filter((directory) => !inUse.includes(directory));
   }
 
   /**

@@ -31,7 +31,7 @@ export interface PlannedNode {
   readonly number: number;
   readonly addresses: Readonly<Record<DevListener, string>>;
   readonly ports: Readonly<Record<DevListener, number>>;
-  readonly folder: string;
+  readonly directory: string;
   readonly logFile: string;
 }
 
@@ -89,8 +89,8 @@ export function planNodes(options: DevOptions, nodeCount: number): PlannedNode[]
     const addresses = Object.fromEntries(
       DEV_LISTENERS.map((name) => [name, `${DEV_HOST}:${ports[name]}`]),
     ) as Record<DevListener, string>;
-    const folder = path.join(options.data, `n${i + 1}`);
-    return { number: i + 1, addresses, ports, folder, logFile: `${folder}.log` };
+    const directory = path.join(options.data, `n${i + 1}`);
+    return { number: i + 1, addresses, ports, directory, logFile: `${directory}.log` };
   });
 }
 

@@ -1,7 +1,7 @@
 /** `npm run queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/guides/queues.md). */
 import { parseArgs } from 'node:util';
 
-import { listOf, UsageError, wholeOf } from '../../../../chaos/options.js';
+import { listOf, UsageError, parseInteger } from '../../../../chaos/options.js';
 import { hasRedis } from '../../../differential/servers.js';
 import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
 import { runExperiment, SYSTEMS } from './experiment.js';
@@ -38,8 +38,8 @@ async function main(): Promise<number> {
   const libraries = listOf(values.library, LIBRARIES, 'library', ['bullmq']);
   const systems = listOf(values.system, SYSTEMS, 'system', SYSTEMS);
   const kinds = listOf(values.fault, FAULTS, 'fault', ['kill']);
-  const jobs = wholeOf(values.jobs, 1, 10_000_000, 'jobs');
-  const faults = wholeOf(values.faults, 1, 1_000, 'faults');
+  const jobs = parseInteger(values.jobs, 1, 10_000_000, 'jobs');
+  const faults = parseInteger(values.faults, 1, 1_000, 'faults');
   const [missing] = libraries.flatMap((name) => QUEUE_LIBRARIES[name].whyMissing() ?? []);
   if (missing !== undefined) throw new UsageError(missing);
   if (systems.includes('redis') && !hasRedis())

@@ -25,11 +25,11 @@ async function startServer(
   settings: readonly string[],
   flags: readonly string[] = [],
 ): Promise<Running> {
-  const folder = sandbox.path(`redis-${port}`);
-  mkdirSync(folder, { recursive: true });
-  const lines = [`port ${port}`, 'bind 127.0.0.1', 'protected-mode no', `dir ${folder}`, ...settings];
-  writeFileSync(`${folder}/redis.conf`, lines.join('\n'));
-  const server = new Running(spawn(PROGRAM, [`${folder}/redis.conf`, ...flags], AS_SERVER));
+  const directory = sandbox.path(`redis-${port}`);
+  mkdirSync(directory, { recursive: true });
+  const lines = [`port ${port}`, 'bind 127.0.0.1', 'protected-mode no', `dir ${directory}`, ...settings];
+  writeFileSync(`${directory}/redis.conf`, lines.join('\n'));
+  const server = new Running(spawn(PROGRAM, [`${directory}/redis.conf`, ...flags], AS_SERVER));
   sandbox.alsoKill(server.pid);
   await server.untilPrinted(flags.includes('--sentinel') ? '+monitor' : 'Ready to accept connections');
   return server;

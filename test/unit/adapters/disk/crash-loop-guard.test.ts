@@ -44,9 +44,9 @@ function openElsewhere(store: string): string | null {
 
 it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async (context) => {
   skipWithout("Linux's build of LevelDB", context);
-  const folder = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  const store = path.join(folder, 'log');
+  const directory = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const store = path.join(directory, 'log');
   await makeTables(store);
   damageTables(store);
   for (let death = 0; death < 2; death++) {
@@ -57,9 +57,9 @@ it('E62 a log whose corrupt tables crash the process on every open is rejected a
 });
 
 it('a healthy log whose process was killed twice is still opened', async () => {
-  const folder = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  const store = path.join(folder, 'log');
+  const directory = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const store = path.join(directory, 'log');
   await makeTables(store);
   for (let kill = 0; kill < 3; kill++) await new CrashLoopGuard(store).begin();
   const openings = new CrashLoopGuard(store);

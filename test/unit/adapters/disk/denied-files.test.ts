@@ -9,15 +9,15 @@ import { skipWithout } from '../../../support/platforms/features.js';
 /** A user id that doesn't exist on any machine. */
 const OTHER = 54_321;
 const ME = userInfo().username;
-let folder = '';
+let directory = '';
 
 beforeEach((context) => {
   skipWithout('file modes and owners', context);
-  folder = mkdtempSync(path.join(tmpdir(), 'quorate-denied-'));
-  context.onTestFinished(() => rmSync(folder, { recursive: true }));
-  mkdirSync(path.join(folder, 'log'));
-  writeFileSync(path.join(folder, 'FORMAT'), '');
-  writeFileSync(path.join(folder, 'log', 'LOCK'), '');
+  directory = mkdtempSync(path.join(tmpdir(), 'quorate-denied-'));
+  context.onTestFinished(() => rmSync(directory, { recursive: true }));
+  mkdirSync(path.join(directory, 'log'));
+  writeFileSync(path.join(directory, 'FORMAT'), '');
+  writeFileSync(path.join(directory, 'log', 'LOCK'), '');
 });
 
 function callerWithout(denied: string, uid = OTHER) {
@@ -25,24 +25,26 @@ function callerWithout(denied: string, uid = OTHER) {
 }
 
 test("E172 another user's file is named, with its owner and the command that restores ownership", () => {
-  const lock = path.join(folder, 'log', 'LOCK');
-  expect(describeDenied(folder, callerWithout(lock))).toBe(
-    `${lock} belongs to user ${ME}, but this process runs as user ${OTHER}; run: chown -R ${OTHER} ${folder}`,
+  const lock = path.join(directory, 'log', 'LOCK');
+  expect(describeDenied(directory, callerWithout(lock))).toBe(
+    `${lock} belongs to user ${ME}, but this process runs as user ${OTHER}; run: chown -R ${OTHER} ${directory}`,
   );
 });
 
 test("E172 a directory that must be created in another user's directory is named with both steps", () => {
-  const data = path.join(folder, 'a', 'b');
-  expect(describeDenied(data, callerWithout(folder))).toBe(
-    `${folder} belongs to user ${ME}, but this process runs as user ${OTHER}; run: mkdir -p ${data} && chown -R ${OTHER} ${data}`,
+  const data = path.join(directory, 'a', 'b');
+  expect(describeDenied(data, callerWithout(directory))).toBe(
+    `${directory} belongs to user ${ME}, but this process runs as user ${OTHER}; run: mkdir -p ${data} && chown -R ${OTHER} ${data}`,
   );
 });
 
 test("E172 the user's own file with missing permissions needs no change of owner", () => {
-  const format = path.join(folder, 'FORMAT');
-  expect(describeDenied(folder, callerWithout(format, userInfo().uid))).toContain(`chmod -R u+rwX ${folder}`);
+  const format = path.join(directory, 'FORMAT');
+  expect(describeDenied(directory, callerWithout(format, userInfo().uid))).toContain(
+    `chmod -R u+rwX ${directory}`,
+  );
 });
 
 test('E172 accessible files are never blamed', () => {
-  expect(describeDenied(folder, callerWithout('none'))).toBeNull();
+  expect(describeDenied(directory, callerWithout('none'))).toBeNull();
 });

@@ -5,7 +5,7 @@
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';
 import { CONTROL_RPCS } from '../../../../src/adapters/grpc/control-services.js';
-import { protoFolders } from '../../../../src/adapters/grpc/reflection.js';
+import { protoDirectories } from '../../../../src/adapters/grpc/reflection.js';
 
 interface Descriptor {
   readonly name: string;
@@ -20,7 +20,7 @@ interface Descriptor {
 }
 
 const FILES = ['quorate/v1/control.proto', 'quorate/v1/admin.proto', 'quorate/v1/monitor.proto'];
-const definitions = loadSync(FILES, { includeDirs: protoFolders(), longs: Number, enums: Number });
+const definitions = loadSync(FILES, { includeDirs: protoDirectories(), longs: Number, enums: Number });
 const methods = new Map(
   ['Control', 'Admin', 'Monitor'].flatMap((service) =>
     Object.values(definitions[`quorate.v1.${service}`] as ServiceDefinition).map((method) => [

@@ -131,7 +131,7 @@ const SAMPLES: {
     response: { levels: [{ component: 'raft', level: 'debug', endsInMs: 3 }] },
   },
   traceClient: { request: { node: 2, address: 'a' }, response: { commands: [], skipped: 3 } },
-  profile: { request: { node: 2, isOfHeap: true, durationMs: 3 }, response: { gzip: Uint8Array.of(1) } },
+  profile: { request: { node: 2, isHeapProfile: true, durationMs: 3 }, response: { gzip: Uint8Array.of(1) } },
   nodeReport: { request: { node: 2 }, response: { facts: '{}', metricsPage: 'a 1', logLines: ['{}'] } },
   transactions: {
     request: { forwarded: true },
@@ -248,7 +248,7 @@ const SAMPLES: {
           protocol: 'resp',
           command: 'flushdb',
           ageMs: 2 ** 33,
-          isOfAllKeys: true,
+          isForAllKeys: true,
         },
       ],
       keptChanges: 12,

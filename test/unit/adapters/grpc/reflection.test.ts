@@ -15,7 +15,7 @@ it('grpcurl describes every service, and calls methods with the field names of t
     reply({ code: 'REFUSED', message: 'not now' }, null);
   });
   const address = await new Promise<string>((resolve) =>
-    grpcServer().listen('127.0.0.1:0', { ...handlers, lacksLogin: () => true }, (_error, bound, close) => {
+    grpcServer().listen('127.0.0.1:0', { ...handlers, needsLogin: () => true }, (_error, bound, close) => {
       onTestFinished(() => new Promise<void>((closed) => close(closed)));
       resolve(bound);
     }),

@@ -89,7 +89,7 @@ function accept(
         connectionsMax: 10,
         prefaceMs: PREFACE_MS,
         loginMs: LOGIN_MS,
-        lacksLogin: () => false,
+        needsLogin: () => false,
         metrics,
         admit: () => true,
         serve: (socket) => served.push(socket),
@@ -233,7 +233,7 @@ describe('the gRPC listener', () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
     closers.push(() => void vi.useRealTimers());
     const loggedIn = new Set<string>();
-    const { port, metrics, served } = await accept({ lacksLogin: ({ address }) => !loggedIn.has(address) });
+    const { port, metrics, served } = await accept({ needsLogin: ({ address }) => !loggedIn.has(address) });
     const greet = async (): Promise<string> => {
       const count = served.length;
       const socket = await connect(port);
@@ -407,7 +407,7 @@ it('L12 a client that sends much while its password is checked waits for a windo
   const address = await new Promise<string>((resolve) =>
     grpcServer().listen(
       '127.0.0.1:0',
-      { ...handlers, logIn, lacksLogin: () => true },
+      { ...handlers, logIn, needsLogin: () => true },
       (_error, bound, close) => {
         closers.push(() => new Promise((closed) => close(closed)));
         resolve(bound);

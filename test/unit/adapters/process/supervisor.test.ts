@@ -48,7 +48,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
       note('start');
       return process;
     },
-    deleteFolder: (number) => {
+    deleteDirectory: (number) => {
       leaving.delete(number);
       acts.push(`delete ${number}`);
     },

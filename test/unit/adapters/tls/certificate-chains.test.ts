@@ -68,15 +68,15 @@ async function makeChain(shapes: Shapes = {}): Promise<Chain> {
   return { root, middle, node: await issue('db1.example', middle, { extensions: [HOST], ...shapes.node }) };
 }
 
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-chains-'));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-chains-'));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 /** Writes the node's files, and returns its settings. */
 function install({ root, middle, node }: Chain, ca = [root], intermediates = [middle]): NodeSettings {
   const tls = {
-    cert: path.join(folder, 'n.crt'),
-    key: path.join(folder, 'n.key'),
-    ca: path.join(folder, 'ca.crt'),
+    cert: path.join(directory, 'n.crt'),
+    key: path.join(directory, 'n.key'),
+    ca: path.join(directory, 'ca.crt'),
   };
   writeFileSync(tls.cert, [node, ...intermediates].map(({ pem }) => pem).join(''));
   writeFileSync(tls.key, KeyObject.from(node.keys.privateKey).export({ type: 'pkcs8', format: 'pem' }));

@@ -21,8 +21,8 @@ const SHORT_RSA = {
   publicExponent: Uint8Array.of(1, 0, 1),
 };
 
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-tls-'));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-tls-'));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 let authority: TestAuthority;
 let node: CertificateFiles;
@@ -32,7 +32,7 @@ beforeAll(async () => {
 });
 
 function file(name: string, text: string): string {
-  const where = path.join(folder, name);
+  const where = path.join(directory, name);
   writeFileSync(where, text);
   return where;
 }

@@ -7,12 +7,12 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { watchCertificates, type CertificateWatch } from '../../../../src/adapters/tls/certificates.js';
 import { certificatesOf, daysAgo, TestAuthority } from '../../../support/certificates.js';
 
-const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-watch-'));
+const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-watch-'));
 let watch: CertificateWatch | null = null;
-beforeEach(() => void mkdirSync(folder, { recursive: true }));
+beforeEach(() => void mkdirSync(directory, { recursive: true }));
 afterEach(() => {
   watch?.stop();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 it('E179 reloads files once they have changed and settled', async () => {
@@ -20,9 +20,9 @@ it('E179 reloads files once they have changed and settled', async () => {
   const first = await authority.issue(['127.0.0.1']);
   const second = await authority.issue(['127.0.0.1']);
   const files = {
-    cert: path.join(folder, 'n.crt'),
-    key: path.join(folder, 'n.key'),
-    ca: path.join(folder, 'ca.crt'),
+    cert: path.join(directory, 'n.crt'),
+    key: path.join(directory, 'n.key'),
+    ca: path.join(directory, 'ca.crt'),
   };
   const write = (content: typeof first): void => {
     for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(files[name], content[name]);
@@ -48,7 +48,11 @@ it('loads a certificate that was installed early as soon as it is valid', async 
   const authority = await TestAuthority.create();
   const first = await authority.issue(['127.0.0.1']);
   const early = await daysAgo(-1, () => authority.issue(['127.0.0.1']));
-  const files = { cert: path.join(folder, 'n.pem'), key: path.join(folder, 'n.pem'), ca: authority.cert };
+  const files = {
+    cert: path.join(directory, 'n.pem'),
+    key: path.join(directory, 'n.pem'),
+    ca: authority.cert,
+  };
   writeFileSync(files.cert, first.cert + first.key);
   let aheadMs = 0;
   const certificates = certificatesOf(files, () => Date.now() + aheadMs);

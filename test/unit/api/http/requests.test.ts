@@ -7,7 +7,7 @@ import type { Login } from '../../../../src/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
-import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
+import { clientRefusal, hostRefusal, originRefusal } from '../../../../src/api/http/request-guard.js';
 import { readJson, readQuery } from '../../../../src/api/http/request-values.js';
 import { base64, binary, flag, integer, list, object } from '../../../../src/api/http/route.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
@@ -38,7 +38,7 @@ describe('the guard', () => {
     ['127.0.0.1:5', {}, { mode: 'off' }, false],
     ['10.0.0.9:5', {}, { mode: 'on' }, true],
   ])('G2 a client at %s with %o and %o (served: %s)', (address, headers, exposure, isServed) => {
-    expect(refusalOfClient(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
+    expect(clientRefusal(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
   });
 
   it.each<[Record<string, string>, boolean]>([
@@ -53,9 +53,7 @@ describe('the guard', () => {
     [{ 'sec-fetch-site': 'cross-site' }, false],
     [{ 'sec-fetch-site': 'same-origin', origin: 'https://proxy.example' }, true],
   ])('G3 a request with %o (served: %s)', (headers, isServed) => {
-    expect(refusalOfOrigin(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(
-      isServed,
-    );
+    expect(originRefusal(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(isServed);
   });
 
   it.each<[string, Login['proof']['kind'], boolean]>([
@@ -66,7 +64,7 @@ describe('the guard', () => {
     ['evil.example', 'recovery', false],
     ['cache.example', 'token', true],
   ])('G3 the host %s with the credential %s (served: %s)', (host, kind, isServed) => {
-    expect(refusalOfHost(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
+    expect(hostRefusal(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
       isServed,
     );
   });

@@ -18,13 +18,13 @@ export interface Recording {
   readonly exchanges: readonly Exchange[];
 }
 
-const FOLDER = new URL('../../../data/resp/', import.meta.url);
+const DIRECTORY = new URL('../../../data/resp/', import.meta.url);
 
 export function loadRecordings(): Recording[] {
-  return readdirSync(FOLDER)
+  return readdirSync(DIRECTORY)
     .filter((file) => file.endsWith('.txt'))
     .sort()
-    .flatMap((file) => parse(readFileSync(new URL(file, FOLDER), 'latin1')));
+    .flatMap((file) => parse(readFileSync(new URL(file, DIRECTORY), 'latin1')));
 }
 
 function parse(text: string): Recording[] {

@@ -12,20 +12,20 @@ import { FakeCluster } from '../../../support/clients/cluster-answers.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 import { systemHas } from '../../../support/platforms/features.js';
 
-let folder: string;
-beforeEach(() => void (folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-cert-'))));
-afterEach(() => rmSync(folder, { recursive: true }));
+let directory: string;
+beforeEach(() => void (directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-cert-'))));
+afterEach(() => rmSync(directory, { recursive: true }));
 
 const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
 
 function cert(line: string): Promise<RanCommand> {
   return runCommand(
-    ['cert', ...line.split(' '), ...(line.startsWith('show') ? [] : ['--dir', folder])],
+    ['cert', ...line.split(' '), ...(line.startsWith('show') ? [] : ['--dir', directory])],
     noCluster,
   );
 }
 
-const file = (name: string): string => path.join(folder, name);
+const file = (name: string): string => path.join(directory, name);
 const read = (name: string): X509Certificate => new X509Certificate(readFileSync(file(name)));
 
 it('creates a CA, and issues node and client certificates from it', async () => {

@@ -11,8 +11,8 @@ async function run(
   isAlone = false,
 ): Promise<RanCommand & { readonly calls: readonly unknown[] }> {
   const calls: unknown[] = [];
-  const recoverMeta = (folder: string, isDry: boolean): Promise<RecoveredMeta> => {
-    calls.push([folder, isDry]);
+  const recoverMeta = (directory: string, isDry: boolean): Promise<RecoveredMeta> => {
+    calls.push([directory, isDry]);
     return Promise.resolve({ clusterId: 'c1', nodeId: 2, isAlone, losses: isAlone ? [] : LOSSES });
   };
   const control = { call: () => undefined };

@@ -35,7 +35,7 @@ it('a plan and a move that the meta group rejected at first are counted once', (
     },
     order: (_node, _order, done) => done({ code: 'UNAVAILABLE', message: 'nobody is asked here' }, null),
     isAlive: () => true,
-    hears: () => true,
+    canReach: () => true,
     leaderOf: () => 0,
     wallMs: () => 0,
     askShard: () => undefined,

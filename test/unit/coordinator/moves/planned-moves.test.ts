@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { Coordinator } from '../../../../src/coordinator/index.js';
-import { isMoveOver, type MetaState, type Move } from '../../../../src/meta/index.js';
+import { isMoveFinished, type MetaState, type Move } from '../../../../src/meta/index.js';
 import type { OrderResponse } from '../../../../src/ports/index.js';
 import { FakedCoordinatorWorld } from '../../../support/loop/coordinator-world.js';
 import { makeState } from '../../../support/loop/meta.js';
@@ -55,7 +55,7 @@ it('a move whose target died before it began is aborted after a while, and its s
     phase: 'aborted',
     note: `node ${target} isn't responding`,
   });
-  expect(faked.moves(1).some((move) => !isMoveOver(move))).toBe(true);
+  expect(faked.moves(1).some((move) => !isMoveFinished(move))).toBe(true);
 });
 
 it('a move whose target is drained before it began is aborted as well', () => {
@@ -88,7 +88,7 @@ it('a repair continues on another node when its target dies, while the plan’s 
   const target = must(waiting.add[0], 'a target').node;
   faked.dead.add(target);
   pollUntil(50_000);
-  const later = faked.state.plans.flatMap(({ moves }) => moves).filter((move) => !isMoveOver(move));
+  const later = faked.state.plans.flatMap(({ moves }) => moves).filter((move) => !isMoveFinished(move));
   const successor = later.find(({ group }) => group === waiting.group);
   expect(faked.state.plans[0]?.state).toBe('running');
   expect(successor?.add.map(({ node }) => node)).not.toContain(target);
@@ -131,7 +131,7 @@ it('a node that rejected a shard’s data gets no replicas for a while', () => {
   const { faked, pollUntil } = makeWorld(makeState(5, 20));
   faked.settings = { ...faked.settings, repairAfterMs: 1000 };
   const openMoves = (): Move[] =>
-    faked.state.plans.flatMap(({ moves }) => moves).filter((move) => !isMoveOver(move));
+    faked.state.plans.flatMap(({ moves }) => moves).filter((move) => !isMoveFinished(move));
   faked.dead.add(1);
   faked.answer = () => ({ code: 'UNAVAILABLE', message: 'not now' });
   pollUntil(6000);

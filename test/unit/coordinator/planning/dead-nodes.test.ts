@@ -22,7 +22,7 @@ function isGivenUp(deaf: readonly number[], dead: readonly number[] = [5], after
   };
   const absence = new DeadNodes({
     isAlive: (node) => !dead.includes(node),
-    hears: (witness, node) => node !== 5 || !deaf.includes(witness),
+    canReach: (witness, node) => node !== 5 || !deaf.includes(witness),
     settings: () => settings,
   });
   const state = makeState(5);

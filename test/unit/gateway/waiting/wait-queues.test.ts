@@ -17,15 +17,15 @@ function setUp() {
   const leader = new RespHarness({}, new KvGateway(1), buses.bus(3));
   const directory = { leaderOf: () => 3, onChange: () => undefined };
   const tickets = new Tickets({ bus: new TicketBus(bus, 2, leader.time), directory, bootNumber: 1 });
-  const news: string[] = [];
+  const update: string[] = [];
   const settle = (): void => {
     do leader.settle();
     while (buses.deliver());
   };
   const park = (name: string, key: string, ticket?: Ticket): Ticket => {
     const holder = {
-      onWoken: () => news.push(`${name} woken`),
-      onTicketLost: () => news.push(`${name} lost`),
+      onWoken: () => update.push(`${name} woken`),
+      onTicketLost: () => update.push(`${name} lost`),
     };
     const w = new ByteWriter();
     for (const word of [key, 'list', '']) putValue(w, encodeUtf8(word));
@@ -38,11 +38,11 @@ function setUp() {
     leader.ask(leader.connect(), `${command}\r\n`);
     settle();
   };
-  return { buses, leader, tickets, news, settle, park, call };
+  return { buses, leader, tickets, update, settle, park, call };
 }
 
 test('the messages are those of the golden file', () => {
-  const { buses, tickets, news, park, call } = setUp();
+  const { buses, tickets, update, park, call } = setUp();
   const ticket = park('a', 'q');
   call('RPUSH q x');
   tickets.leave(ticket);
@@ -52,25 +52,25 @@ test('the messages are those of the golden file', () => {
   const golden = JSON.parse(
     readFileSync(new URL('../../../golden/bus-tickets-v1.json', import.meta.url), 'utf8'),
   ) as Record<string, unknown>;
-  expect([sent, news]).toEqual([Object.values(golden), ['a woken']]);
+  expect([sent, update]).toEqual([Object.values(golden), ['a woken']]);
 });
 
 test('a ticket that was woken but got nothing keeps its place, and an unused wake-up goes to the next ticket', () => {
-  const { leader, news, settle, park, call } = setUp();
+  const { leader, update, settle, park, call } = setUp();
   const first = park('a', 'q');
   park('b', 'q');
   call('RPUSH q x');
   call('LPOP q');
   park('a', 'q', first);
   call('RPUSH q y');
-  expect(news).toEqual(['a woken', 'a woken']);
+  expect(update).toEqual(['a woken', 'a woken']);
   leader.time.advance(CLAIM_MS);
   settle();
-  expect(news.at(-1)).toBe('b woken');
+  expect(update.at(-1)).toBe('b woken');
 });
 
 test('tickets are dropped when they are not renewed, or their node is gone', () => {
-  const { leader, news, settle, park } = setUp();
+  const { leader, update, settle, park } = setUp();
   const renewed = park('a', 'q');
   park('b', 'q');
   leader.time.advance(10_000);
@@ -78,7 +78,7 @@ test('tickets are dropped when they are not renewed, or their node is gone', () 
   leader.time.advance(10_000);
   leader.waitQueues.poll(leader.time.monoMs());
   settle();
-  expect([news, leader.waitQueues.ticketCount]).toEqual([['b lost'], 1]);
+  expect([update, leader.waitQueues.ticketCount]).toEqual([['b lost'], 1]);
   leader.waitQueues.onLinkDown(2);
   expect(leader.waitQueues.ticketCount).toBe(0);
 });
@@ -97,10 +97,10 @@ test('a flood of tickets is processed over several turns, and malformed messages
 });
 
 test('a leader with too many tickets rejects new ones until others have left', () => {
-  const { leader, tickets, news, park } = setUp();
+  const { leader, tickets, update, park } = setUp();
   const key = 'k'.repeat(65_000);
   const first = park('first', key);
-  while (news.length === 0) park('next', key);
+  while (update.length === 0) park('next', key);
   expect(leader.waitQueues.ticketCount).toBeLessThan(TICKETS_BYTES_MAX / key.length);
   tickets.leave(first);
   expect(park('last', key).isParked).toBe(true);

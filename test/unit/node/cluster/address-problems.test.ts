@@ -36,7 +36,7 @@ class Addresses {
 function seedsOf(world: Addresses, join: readonly string[]) {
   const learnt: AddressRecord[] = [];
   const ends: string[] = [];
-  const facts = { hasMetaLeader: false, unheard: [2, 3] };
+  const facts = { hasMetaLeader: false, silentNodes: [2, 3] };
   const seeds = new SeedNodes({
     self: makeInstance(1),
     settings: { join: [...join], data: '/data' },
@@ -45,7 +45,7 @@ function seedsOf(world: Addresses, join: readonly string[]) {
     controlClient: world.client,
     clock: world.world.clock,
     addressProblems: world.problems,
-    unheard: () => facts.unheard,
+    silentNodes: () => facts.silentNodes,
     hasMetaLeader: () => facts.hasMetaLeader,
     fatal: (_reason, message) => void ends.push(message),
   });
@@ -100,7 +100,7 @@ test('E153 a member calls its --join addresses until it is in contact with all m
   world.asked.length = 0;
   poll(4000);
   expect(world.asked).toEqual(['new:7600', 'gone:7600', 'new:7600', 'gone:7600']); // a node may be gone permanently
-  facts.unheard = [];
+  facts.silentNodes = [];
   world.asked.length = 0;
   poll(4000);
   expect([world.asked, world.problems.list()]).toEqual([[], []]);

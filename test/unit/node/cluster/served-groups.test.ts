@@ -8,7 +8,7 @@ import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
 import { ServedGroups, type ServedGroupsDeps } from '../../../../src/node/cluster/served-groups.js';
 import { makeState } from '../../../support/loop/meta.js';
 
-const PATIENCE_MS = 3000;
+const GRACE_MS = 3000;
 
 interface FakeReplica {
   leaderNode: number;
@@ -49,7 +49,7 @@ beforeEach(() => {
     } as unknown as ServedGroupsDeps['host'],
     isAlive: (node) => alive.has(node),
     nowMs: () => nowMs,
-    patienceMs: PATIENCE_MS,
+    leaderlessGraceMs: GRACE_MS,
   });
   served.poll();
 });
@@ -58,7 +58,7 @@ beforeEach(() => {
 function unservedLater(): number[] {
   served.changed();
   served.poll();
-  nowMs += PATIENCE_MS;
+  nowMs += GRACE_MS;
   served.poll();
   return served.unserved();
 }
@@ -69,7 +69,7 @@ describe('a group with a local replica', () => {
     replicas.set(1, { leaderNode: 0, suspect: null });
     served.changed();
     expect([served.leaderless(), served.unserved()]).toEqual([[1], []]);
-    nowMs += PATIENCE_MS - 1;
+    nowMs += GRACE_MS - 1;
     expect(served.unserved()).toEqual([]);
     nowMs += 1;
     expect(served.unserved()).toEqual([1]);

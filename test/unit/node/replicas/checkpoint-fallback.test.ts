@@ -14,13 +14,13 @@ import { assemble, dissect, wrongFiles } from '../../../support/checkpoint-surge
 import { incrCommand, setCommand } from '../../../support/loop/commands.js';
 import { TestHosts } from '../../../support/loop/hosts.js';
 import { makeConfiguration } from '../../../support/raft/builders.js';
-import { FOLDER, StorageWorld } from '../../storage/harness.js';
+import { DIRECTORY, StorageWorld } from '../../storage/harness.js';
 
 const GROUP = 1;
 const OLDER = { index: 40, term: 1, file: '40-1.ckpt' };
 const NEWEST = { index: 60, term: 1, file: '60-1.ckpt' };
 const LAST = 80;
-const PLACE = `${FOLDER}/checkpoints/g${GROUP}`;
+const PLACE = `${DIRECTORY}/checkpoints/g${GROUP}`;
 const CONFIGURATION = makeConfiguration([1, 2, 3]);
 
 const newKv = (): Kv => createKv({ hashSeed: 1, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });

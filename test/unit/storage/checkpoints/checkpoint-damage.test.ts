@@ -13,7 +13,7 @@ import {
   type CheckpointStore,
 } from '../../../../src/storage/index.js';
 import { assemble, dissect, frameOf, wrongFiles } from '../../../support/checkpoint-surgery.js';
-import { CONFIGURATION, FOLDER, StorageWorld } from '../harness.js';
+import { CONFIGURATION, DIRECTORY, StorageWorld } from '../harness.js';
 
 const GROUP = 3;
 const META: CheckpointMeta = {
@@ -24,7 +24,7 @@ const META: CheckpointMeta = {
   stateHash: '0123456789abcdef',
 };
 const POINTER: CheckpointPointer = { index: 100, term: 4, file: '100-4.ckpt' };
-const PATH = `${FOLDER}/checkpoints/g${GROUP}/${POINTER.file}`;
+const PATH = `${DIRECTORY}/checkpoints/g${GROUP}/${POINTER.file}`;
 
 function openNode(): { world: StorageWorld; store: CheckpointStore } {
   const world = new StorageWorld();
@@ -102,7 +102,7 @@ describe('a corrupt or wrong checkpoint file', () => {
     ]) {
       const { world, store } = openNode();
       makeFile(world, store); // creates the directory
-      const path = `${FOLDER}/checkpoints/g${meta.group}/${meta.index}-${meta.term}.ckpt`;
+      const path = `${DIRECTORY}/checkpoints/g${meta.group}/${meta.index}-${meta.term}.ckpt`;
       const source = { next: () => null, release: () => undefined };
       world.wait((done) => store.write(meta, source, (error) => done(error, null)));
       world.do((done) => world.disk.files(world.owner).rename(path, PATH, done));

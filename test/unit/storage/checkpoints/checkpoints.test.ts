@@ -11,10 +11,10 @@ import {
   type CheckpointStore,
   type CheckpointStream,
 } from '../../../../src/storage/index.js';
-import { CONFIGURATION, FOLDER, StorageWorld } from '../harness.js';
+import { CONFIGURATION, DIRECTORY, StorageWorld } from '../harness.js';
 
 const GROUP = 3;
-const PLACE = `${FOLDER}/checkpoints/g${GROUP}`;
+const PLACE = `${DIRECTORY}/checkpoints/g${GROUP}`;
 
 function makeMeta(index = 100, term = 4): CheckpointMeta {
   return { group: GROUP, index, term, configuration: CONFIGURATION, stateHash: '0123456789abcdef' };
@@ -332,9 +332,9 @@ describe('checkpoints', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, { ...makeMeta(), group: 9 }, makeChunks(1));
     const files = world.disk.files(world.owner);
-    world.do((done) => files.makeFolder(PLACE, done));
+    world.do((done) => files.makeDirectory(PLACE, done));
     world.do((done) =>
-      files.rename(`${FOLDER}/checkpoints/g9/${pointer.file}`, `${PLACE}/${pointer.file}`, done),
+      files.rename(`${DIRECTORY}/checkpoints/g9/${pointer.file}`, `${PLACE}/${pointer.file}`, done),
     );
     expect(load(world, store, pointer).error?.message).toContain('group 9');
   });
@@ -569,7 +569,7 @@ describe('checkpoints', () => {
       suspend(world, receiver);
     }
     const left = Array.from({ length: 20 }, (_, i) => i + 1).filter(
-      (group) => world.disk.names(`${FOLDER}/checkpoints/g${group}`).length > 0,
+      (group) => world.disk.names(`${DIRECTORY}/checkpoints/g${group}`).length > 0,
     );
     expect(left).toEqual(Array.from({ length: 16 }, (_, i) => i + 5));
   });

@@ -5,10 +5,10 @@
 import { expect, test } from 'vitest';
 import type { SnapshotSource } from '../../../../src/ports/index.js';
 import type { CheckpointMeta, CheckpointPointer, CheckpointStore } from '../../../../src/storage/index.js';
-import { CONFIGURATION, FOLDER, StorageWorld } from '../harness.js';
+import { CONFIGURATION, DIRECTORY, StorageWorld } from '../harness.js';
 
 const GROUP = 3;
-const PLACE = `${FOLDER}/checkpoints/g${GROUP}`;
+const PLACE = `${DIRECTORY}/checkpoints/g${GROUP}`;
 const OLDER = 60;
 const NEWER = 70;
 /** More events than it takes to finish a file. */

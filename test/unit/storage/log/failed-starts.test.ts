@@ -5,7 +5,7 @@ import type { OrderedStore } from '../../../../src/ports/index.js';
 import { openLogStore } from '../../../../src/storage/index.js';
 import { Prng } from '../../../../src/base/index.js';
 import { SeededEntropy } from '../../../sim/world/ports.js';
-import { fetchAll, FOLDER, makeEntries, makeNode, STORE, StorageWorld } from '../harness.js';
+import { fetchAll, DIRECTORY, makeEntries, makeNode, STORE, StorageWorld } from '../harness.js';
 
 /** The opening drain writes its entries, and then finds no space for the state. */
 function startOnFullDisk(world: StorageWorld): string | undefined {
@@ -34,7 +34,7 @@ it('each start deletes the generation that a failed one left', () => {
   const world = new StorageWorld();
   makeNode(world, 1, 5);
   for (let start = 0; start < 3; start++) expect(startOnFullDisk(world)).toBe('ENOSPC');
-  const names = world.wait<string[]>((done) => world.ports.files.list(`${FOLDER}/log`, done));
+  const names = world.wait<string[]>((done) => world.ports.files.list(`${DIRECTORY}/log`, done));
   expect(names.filter((name) => name.startsWith('entries-'))).toHaveLength(1);
   expect(fetchAll(world, world.reopen(), 1, 1, 6)).toEqual(makeEntries(1, 5));
 });

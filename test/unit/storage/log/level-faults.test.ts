@@ -15,7 +15,7 @@ import { CONFIGURATION, groupOf, makeEntry } from '../harness.js';
 
 const root = mkdtempSync(join(tmpdir(), 'quorate-log-'));
 afterAll(() => rmSync(root, { recursive: true, force: true }));
-let folders = 0;
+let directories = 0;
 
 const silent: Logger = {
   debug: () => undefined,
@@ -25,11 +25,11 @@ const silent: Logger = {
   child: () => silent,
 };
 
-function open(folder: string): Promise<LogStore> {
+function open(directory: string): Promise<LogStore> {
   return new Promise((resolve, reject) =>
     openLogStore(
       {
-        folder,
+        directory,
         ...levelLog(256 * 1024),
         entropy: new SeededEntropy(new Prng(1)),
         files: nodeFiles,
@@ -52,8 +52,8 @@ const close = (log: LogStore): Promise<void> =>
 
 /** 100 batches of one entry each, which wrap around the journal. The last one is only in the journal. */
 async function makeLog(): Promise<string> {
-  const folder = join(root, String(++folders));
-  const log = await open(folder);
+  const directory = join(root, String(++directories));
+  const log = await open(directory);
   log.createGroup(1, 11, CONFIGURATION);
   log.saveHardState(1, { term: 1, vote: 2, commit: 0 });
   for (let index = 1; index <= 100; index++) {
@@ -62,7 +62,7 @@ async function makeLog(): Promise<string> {
     await flush(log);
   }
   await close(log);
-  return folder;
+  return directory;
 }
 
 /** Flips a bit where the file has this text, or else in its middle. */
@@ -89,10 +89,10 @@ describe('the log over LevelDB', () => {
   });
 
   it('E62 a bit is flipped in the middle of the state’s log file: suspect, even after one more restart', async () => {
-    const folder = await makeLog();
-    flip(filesOf(`${folder}/log/state`, /\.log$/)[0] as string);
+    const directory = await makeLog();
+    flip(filesOf(`${directory}/log/state`, /\.log$/)[0] as string);
     for (let i = 0; i < 2; i++) {
-      const log = await open(folder);
+      const log = await open(directory);
       expect(groupOf(log, 1).suspect).toMatch(/^log batch \d+ is missing or corrupt/);
       expect(groupOf(log, 1).lastIndex).toBeLessThan(99);
       await close(log);
@@ -100,26 +100,26 @@ describe('the log over LevelDB', () => {
   });
 
   it('E62 a bit is flipped in an entry of a generation: suspect', async () => {
-    const folder = await makeLog();
-    const files = filesOf(`${folder}/log/entries-000001`, /\.(log|ldb)$/);
+    const directory = await makeLog();
+    const files = filesOf(`${directory}/log/entries-000001`, /\.(log|ldb)$/);
     for (const file of files) if (readFileSync(file).includes('entry 5 ')) flip(file, 'entry 5 ');
-    const log = await open(folder);
+    const log = await open(directory);
     expect(groupOf(log, 1).suspect).toBe('log entry 1 is missing or corrupt');
     await close(log);
   });
 
   it('E61 the last batch is corrupt although it was acknowledged: suspect', async () => {
-    const folder = await makeLog();
-    flip(`${folder}/log/journal`, 'entry 100 ');
-    const log = await open(folder);
+    const directory = await makeLog();
+    flip(`${directory}/log/journal`, 'entry 100 ');
+    const log = await open(directory);
     expect(groupOf(log, 1).suspect).toBe('log batch 101 is missing or corrupt, but batch 101 was durable');
     await close(log);
   });
 
   it('E67 opening the directory a second time fails with an error code', async () => {
-    const folder = join(root, String(++folders));
-    const log = await open(folder);
-    await expect(open(folder)).rejects.toMatchObject({ code: 'LOCKED' });
+    const directory = join(root, String(++directories));
+    const log = await open(directory);
+    await expect(open(directory)).rejects.toMatchObject({ code: 'LOCKED' });
     await close(log);
   });
 });

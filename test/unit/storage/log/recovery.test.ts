@@ -18,7 +18,7 @@ import {
   CONFIGURATION,
   damageBatch,
   fetchAll,
-  FOLDER,
+  DIRECTORY,
   generationsOf,
   groupOf,
   JOURNAL,
@@ -30,7 +30,7 @@ import {
   tamper,
 } from '../harness.js';
 
-const WATERMARK = `${FOLDER}/WATERMARK`;
+const WATERMARK = `${DIRECTORY}/WATERMARK`;
 
 /** A node with a batch per entry from 2 on, each with its hard state. Entry N is in batch N + 1. */
 function makeBusyNode(world: StorageWorld, batches: number, groups = 2): LogStore {
@@ -379,7 +379,7 @@ describe('recovery outcomes', () => {
     log.createGroup(2, 99, CONFIGURATION);
     world.flush(log);
     world.endLife('kill');
-    world.do((done) => world.ports.files.removeFolder(generation, done));
+    world.do((done) => world.ports.files.removeDirectory(generation, done));
     expect(suspects(world.open())).toEqual(['log entry 1 is missing or corrupt', null]);
   });
 
@@ -494,7 +494,7 @@ describe('recovery outcomes', () => {
     const write = (text: string): void => {
       const files = world.disk.files(world.owner);
       world.do((done) =>
-        files.open(`${FOLDER}/FORMAT`, 'create', (error, file) => {
+        files.open(`${DIRECTORY}/FORMAT`, 'create', (error, file) => {
           if (error || !file) return done(error);
           file.write(0, encodeUtf8(text), done);
         }),

@@ -29,8 +29,8 @@ type Entry = Omit<SlowCommand, 'protocol' | 'user'>;
 
 function runGet(c: CommandContext): void {
   const { args } = c;
-  const isOfCluster = args.count === 4 && isWord(args, 3, 'cluster');
-  if (args.count > 3 && !isOfCluster) {
+  const isClusterWide = args.count === 4 && isWord(args, 3, 'cluster');
+  if (args.count > 3 && !isClusterWide) {
     const asked = textOf(args, 1);
     const text = `ERR unknown subcommand or wrong number of arguments for '${asked}'. Try SLOWLOG HELP.`;
     return c.replyErrorBytes(text);
@@ -38,7 +38,7 @@ function runGet(c: CommandContext): void {
   const count = args.count < 3 ? COUNT_DEFAULT : parseInteger(args.bytes, args.start(2), args.end(2));
   if (!(count >= -1)) return c.replyError('ERR count should be greater than or equal to -1');
   const limit = count === -1 ? Infinity : count;
-  if (!isOfCluster || limit === 0)
+  if (!isClusterWide || limit === 0)
     return c.endReply(writeEntries(c.beginReply(), c.server.statistics.slowLog.newest(limit)));
   const reply = c.replyOnceDone();
   c.server.node.slowCommands(limit, (commands) => reply((w) => writeEntries(w, commands.map(entryOf))));

@@ -257,22 +257,22 @@ describe('an export', () => {
 });
 
 it("a follower's position is written as in its golden sample, and counts only for its writer", () => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-position-'));
-  const file = new StateFile(path.join(folder, 'state'), expect.unreachable);
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-position-'));
+  const file = new StateFile(path.join(directory, 'state'), expect.unreachable);
   const position = [[1, { index: 9, term: 2, version: 5 }]];
   file.store(7, position);
   const found = [readFileSync(file.file ?? '', 'utf8'), file.positionOf(7), file.positionOf(8)];
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   expect(found).toEqual([GOLDEN.position, position, null]);
 });
 
 it('a position is of no use to a follower that copies other databases', () => {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-state-'));
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-state-'));
   const fileOf = (choice: { from: number; to: number } | null): StateFile =>
-    new StateFile(path.join(folder, 'state'), expect.unreachable, choice);
+    new StateFile(path.join(directory, 'state'), expect.unreachable, choice);
   fileOf({ from: 3, to: 0 }).store(7, 'here');
   const found = [{ from: 3, to: 0 }, { from: 3, to: 3 }, null].map((choice) => fileOf(choice).positionOf(7));
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   expect(found).toEqual(['here', null, null]);
 });
 
@@ -296,13 +296,13 @@ describe('without asking a cluster', () => {
   });
 
   it('a dry run takes a value above limits.valueBytesMax, and skips a key that is too long', async () => {
-    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-dry-run-'));
-    const file = path.join(folder, 'keys.jsonl');
+    const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-dry-run-'));
+    const file = path.join(directory, 'keys.jsonl');
     const lineOf = (key: string, bytes: number): string =>
       `${JSON.stringify({ key, value: 'x'.repeat(bytes) })}\n`;
     writeFileSync(file, lineOf('fits', 8 * 2 ** 20 + 1) + lineOf('k'.repeat(65_536), 1));
     const { out } = await run(`import ${file} --dry-run`);
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
     expect(out).toMatch(/has 1 key .*skipped:.*the key is longer than/s);
   });
 

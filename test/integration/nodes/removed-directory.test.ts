@@ -17,14 +17,14 @@ beforeAll(async () => {
 afterAll(() => sandbox.close());
 
 it('E171 a server whose data directory is removed exits with 74 and reports why', async () => {
-  const { running, folder } = node;
+  const { running, directory } = node;
   if (running === null) throw new Error('it does not run');
   // Otherwise, the node may create a file in the meantime, and the directory can't be removed.
   running.process.kill('SIGSTOP');
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   running.process.kill('SIGCONT');
   await until(() => running.isEnded, 'it ends', END_MS);
   const { code } = await running.ended;
   expect(code).toBe(DISK);
-  expect(node.log()).toContain(`${folder} was removed or replaced while the node was running`);
+  expect(node.log()).toContain(`${directory} was removed or replaced while the node was running`);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import type { Files } from '../../../src/ports/index.js';
-import { FolderGuard } from '../../../src/storage/index.js';
+import { DirectoryGuard } from '../../../src/storage/index.js';
 import { StorageWorld } from './harness.js';
 
-const FOLDER = '/data/log';
+const DIRECTORY = '/data/log';
 const LOOK_MS = 600;
 
 function guarded() {
@@ -15,9 +15,12 @@ function guarded() {
   const proxy = new Proxy(files, {
     get: (target, name) => (name === 'readAll' ? readAll : Reflect.get(target, name).bind(target)),
   });
-  const guard = new FolderGuard({ folder: FOLDER, files: proxy, timers: world.timers, mark: 'one' }, () => {
-    state.gone++;
-  });
+  const guard = new DirectoryGuard(
+    { directory: DIRECTORY, files: proxy, timers: world.timers, mark: 'one' },
+    () => {
+      state.gone++;
+    },
+  );
   world.do((done) => guard.start(done));
   return { world, state, guard };
 }
@@ -47,8 +50,8 @@ test('E171 running out of file descriptors does not mean that the directory vani
 
 test('E171 a directory with another process’s marker counts as a different directory', () => {
   const { world, state, guard } = guarded();
-  const other = new FolderGuard(
-    { folder: FOLDER, files: world.disk.files(world.owner), timers: world.timers, mark: 'two' },
+  const other = new DirectoryGuard(
+    { directory: DIRECTORY, files: world.disk.files(world.owner), timers: world.timers, mark: 'two' },
     () => undefined,
   );
   world.do((done) => other.start(done));

@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 
-import { processFolder } from '../../settings/index.js';
+import { processDirectory } from '../../settings/index.js';
 
 const MACHINE_ID = /^[0-9a-f]{12}$/;
 const SECRET = 'cluster-secret';
@@ -17,11 +17,11 @@ export function generateMachineId(): string {
 }
 
 /** The methods throw file system errors. */
-export class ProcessFolders {
-  private readonly folder: string;
+export class ProcessDirectories {
+  private readonly directory: string;
 
   constructor(private readonly data: string) {
-    this.folder = `${data}/processes`;
+    this.directory = `${data}/processes`;
   }
 
   /** The numbers of the processes that have their own directory, in ascending order. */
@@ -37,10 +37,10 @@ export class ProcessFolders {
    * processes receive it at every start.
    */
   open(): string {
-    fs.mkdirSync(this.folder, { recursive: true, mode: 0o700 });
+    fs.mkdirSync(this.directory, { recursive: true, mode: 0o700 });
     for (const name of this.names())
-      if (name.endsWith(DELETED)) fs.rmSync(`${this.folder}/${name}`, { recursive: true, force: true });
-    const file = `${this.folder}/machine`;
+      if (name.endsWith(DELETED)) fs.rmSync(`${this.directory}/${name}`, { recursive: true, force: true });
+    const file = `${this.directory}/machine`;
     const stored = fs.existsSync(file) ? fs.readFileSync(file, 'utf8').trim() : '';
     if (MACHINE_ID.test(stored)) return stored;
     const id = generateMachineId();
@@ -55,7 +55,7 @@ export class ProcessFolders {
    */
   prepare(number: number, isSurplus: boolean): boolean {
     if (number === 1) return false;
-    const own = processFolder(this.data, number);
+    const own = processDirectory(this.data, number);
     fs.mkdirSync(own, { recursive: true, mode: 0o700 });
     if (!fs.existsSync(`${own}/${SECRET}`) && fs.existsSync(`${this.data}/${SECRET}`))
       fs.copyFileSync(`${this.data}/${SECRET}`, `${own}/${SECRET}`);
@@ -65,12 +65,12 @@ export class ProcessFolders {
 
   /** Renames the directory first, so that a later start never finds a partly deleted one. */
   delete(number: number): void {
-    const own = processFolder(this.data, number);
+    const own = processDirectory(this.data, number);
     fs.renameSync(own, own + DELETED);
     fs.rmSync(own + DELETED, { recursive: true, force: true });
   }
 
   private names(): string[] {
-    return fs.existsSync(this.folder) ? fs.readdirSync(this.folder) : [];
+    return fs.existsSync(this.directory) ? fs.readdirSync(this.directory) : [];
   }
 }

@@ -3,9 +3,9 @@ import net from 'node:net';
 import { once } from 'node:events';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { Passage, type Slowness } from '../../../chaos/cluster/passage.js';
+import { ProxyPipe, type NetworkConditions } from '../../../chaos/cluster/proxy-pipe.js';
 
-const FAST: Slowness = { delayMs: 0, bytesPerSecond: Infinity };
+const FAST: NetworkConditions = { delayMs: 0, bytesPerSecond: Infinity };
 const sockets: net.Socket[] = [];
 let server: net.Server;
 
@@ -29,11 +29,11 @@ async function connection(): Promise<[near: net.Socket, far: net.Socket]> {
 it('keeps the order of bytes when the network gets faster, and holds back what is cut', async () => {
   const [sender, source] = await connection();
   const [receiver, target] = await connection();
-  let slowness: Slowness = { delayMs: 40, bytesPerSecond: 100_000 };
-  const passage = new Passage(
+  let conditions: NetworkConditions = { delayMs: 40, bytesPerSecond: 100_000 };
+  const pipe = new ProxyPipe(
     source,
     target,
-    () => slowness,
+    () => conditions,
     () => undefined,
   );
   let received = '';
@@ -42,11 +42,11 @@ it('keeps the order of bytes when the network gets faster, and holds back what i
   source.on('data', (bytes: Buffer) => (passed += bytes.length));
   sender.write('late ');
   await expect.poll(() => passed).toBe(5);
-  slowness = FAST;
+  conditions = FAST;
   sender.write('early');
   await expect.poll(() => received).toBe('late early');
-  passage.cut(true);
+  pipe.cut(true);
   sender.write(' and after');
-  passage.cut(false);
+  pipe.cut(false);
   await expect.poll(() => received).toBe('late early and after');
 });

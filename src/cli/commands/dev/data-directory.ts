@@ -44,12 +44,12 @@ export interface RunningNode {
   readonly data: string;
 }
 
-export type FolderState =
+export type DirectoryState =
   | { readonly kind: 'empty' }
   | { readonly kind: 'ours'; readonly shape: ClusterShape }
   | { readonly kind: 'foreign'; readonly problem: string };
 
-export function inspectFolder(data: string): FolderState {
+export function inspectDirectory(data: string): DirectoryState {
   if (!existsSync(data)) return { kind: 'empty' };
   if (!statSync(data).isDirectory()) return { kind: 'foreign', problem: `${data} is not a directory` };
   const names = readdirSync(data).filter((name) => !isSystemFile(name));
@@ -67,15 +67,15 @@ export function inspectFolder(data: string): FolderState {
 
 /** Whether any node has stored data here. An in-memory cluster leaves only logs, so its shape needn't be preserved. */
 export function hasNodeData(data: string): boolean {
-  return nodeFolders(data).length > 0;
+  return nodeDirectories(data).length > 0;
 }
 
-export function nodeFolders(data: string): string[] {
+export function nodeDirectories(data: string): string[] {
   const names = existsSync(data) ? readdirSync(data) : [];
   return names.filter((name) => /^n\d+$/.test(name)).map((name) => path.join(data, name));
 }
 
-function readShape(file: string): FolderState {
+function readShape(file: string): DirectoryState {
   let stored: Partial<ClusterShape & { format: number }>;
   try {
     stored = JSON.parse(readFileSync(file, 'utf8')) as typeof stored;
@@ -139,14 +139,14 @@ function isListening(address: string): Promise<boolean> {
   }).catch(() => false); // not a valid port
 }
 
-/** Removes only the local cluster's files. Call this only if `inspectFolder` returned `ours`. */
-export function wipeFolder(data: string): void {
+/** Removes only the local cluster's files. Call this only if `inspectDirectory` returned `ours`. */
+export function wipeDirectory(data: string): void {
   for (const name of readdirSync(data)) {
     if (OWN_FILE_NAMES.test(name)) rmSync(path.join(data, name), { recursive: true, force: true });
   }
 }
 
-export function prepareFolder(data: string, shape: ClusterShape, logFiles: readonly string[]): void {
+export function prepareDirectory(data: string, shape: ClusterShape, logFiles: readonly string[]): void {
   mkdirSync(data, { recursive: true });
   forgetRunning(data);
   writeWhole(path.join(data, SHAPE_FILE), `${JSON.stringify({ format: FORMAT, ...shape })}\n`);

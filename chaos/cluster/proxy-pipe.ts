@@ -1,12 +1,12 @@
 /**
- * One direction of a proxied connection. Bytes stay in order even if the delay or the rate changes. A blocked passage
+ * One direction of a proxied connection. Bytes stay in order even if the delay or the rate changes. A blocked pipe
  * stops reading, so the sender sees what it would see on a dead network: no response, and a socket buffer that fills
  * up.
  */
 import type { Socket } from 'node:net';
 
 /** The simulated network conditions. */
-export interface Slowness {
+export interface NetworkConditions {
   readonly delayMs: number;
   /** The limit for each direction of each connection. */
   readonly bytesPerSecond: number;
@@ -15,7 +15,7 @@ export interface Slowness {
 /** The sender has to wait while more than this many bytes are in flight. */
 const IN_FLIGHT_BYTES_MAX = 256 * 1024;
 
-export class Passage {
+export class ProxyPipe {
   private readonly inFlight: { readonly bytes: Buffer; readonly dueMs: number }[] = [];
   private inFlightBytes = 0;
   /** When the last queued byte will have been sent. New bytes are queued after it. */
@@ -26,7 +26,7 @@ export class Passage {
   constructor(
     private readonly source: Socket,
     private readonly target: Socket,
-    private readonly slowness: () => Slowness,
+    private readonly conditions: () => NetworkConditions,
     onClose: () => void,
   ) {
     source.on('data', (bytes: Buffer) => this.take(bytes));
@@ -47,7 +47,7 @@ export class Passage {
   }
 
   private take(bytes: Buffer): void {
-    const { delayMs, bytesPerSecond } = this.slowness();
+    const { delayMs, bytesPerSecond } = this.conditions();
     const nowMs = performance.now();
     const dueMs = Math.max(nowMs + delayMs, this.freeAtMs) + (bytes.length / bytesPerSecond) * 1000;
     if (this.inFlight.length === 0 && dueMs <= nowMs) {

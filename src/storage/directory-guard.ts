@@ -17,29 +17,29 @@ const POLL_MS = 500;
  */
 const GONE: ReadonlySet<unknown> = new Set(['ENOTDIR', 'ESTALE']);
 
-export interface FolderGuardDeps {
+export interface DirectoryGuardDeps {
   /** The directory that contains the log's files. */
-  readonly folder: string;
+  readonly directory: string;
   readonly files: Files;
   readonly timers: Timers;
   /** A value that is unique to this startup. */
   readonly mark: string;
 }
 
-export class FolderGuard {
+export class DirectoryGuard {
   private cancelTimer: CancelTimer | null = null;
   private stopped = false;
 
   constructor(
-    private readonly deps: FolderGuardDeps,
+    private readonly deps: DirectoryGuardDeps,
     private readonly onGone: () => void,
   ) {}
 
   /** Writes the marker and starts checking it. If the write fails, no checks are run. */
   start(done: Done): void {
-    const { files, folder, mark } = this.deps;
-    files.makeFolder(folder, (folderError) => {
-      if (folderError) return done(folderError);
+    const { files, directory, mark } = this.deps;
+    files.makeDirectory(directory, (directoryError) => {
+      if (directoryError) return done(directoryError);
       files.open(this.path, 'create', (error, file) => {
         if (error || !file) return done(error);
         runSteps([(next) => file.write(0, encodeUtf8(mark), next)], (writeError) =>
@@ -58,7 +58,7 @@ export class FolderGuard {
   }
 
   private get path(): string {
-    return `${this.deps.folder}/PROCESS`;
+    return `${this.deps.directory}/PROCESS`;
   }
 
   private poll(): void {

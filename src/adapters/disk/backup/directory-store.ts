@@ -8,7 +8,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import * as platform from '../../platform/index.js';
 
-const syncFolder = promisify(platform.syncFolder);
+const syncDirectory = promisify(platform.syncDirectory);
 
 const READ_BYTES = 256 * 1024;
 /**
@@ -18,22 +18,22 @@ const READ_BYTES = 256 * 1024;
  */
 const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;
 
-export class FolderStore {
+export class DirectoryStore {
   readonly name: string;
 
-  constructor(folder: string) {
-    this.name = path.resolve(folder);
+  constructor(directory: string) {
+    this.name = path.resolve(directory);
   }
 
   async list(): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
-    for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
+    for (const directory of await unless(['ENOENT'], readdir(this.name), [])) {
       // Skip plain files, and entries that were deleted in the meantime. A permission error is reported only for a
       // backup's directory, whose name starts with a digit.
-      const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES', 'EPERM'])];
-      for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
-        const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);
-        if (stats?.isFile() === true) sizes.set(`${folder}/${file}`, stats.size);
+      const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(directory) ? [] : ['EACCES', 'EPERM'])];
+      for (const file of await unless(passing, readdir(this.pathOf(directory)), [])) {
+        const stats = await unless(passing, stat(this.pathOf(`${directory}/${file}`)), null);
+        if (stats?.isFile() === true) sizes.set(`${directory}/${file}`, stats.size);
       }
     }
     return sizes;
@@ -46,9 +46,9 @@ export class FolderStore {
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const target = this.pathOf(name);
-    const folder = path.dirname(target);
+    const directory = path.dirname(target);
     const temporary = `${target}.tmp`;
-    await makeFolder(folder);
+    await makeDirectory(directory);
     const file = await open(temporary, 'w', 0o600);
     try {
       let unsyncedBytes = 0;
@@ -67,14 +67,14 @@ export class FolderStore {
       await file.close();
     }
     await rename(temporary, target);
-    await syncFolder(folder);
+    await syncDirectory(directory);
   }
 
   async remove(name: string): Promise<void> {
-    const folder = path.dirname(this.pathOf(name));
+    const directory = path.dirname(this.pathOf(name));
     await rm(this.pathOf(name), { force: true });
-    await unless(['ENOENT'], syncFolder(folder), undefined);
-    await unless(['ENOENT', 'ENOTEMPTY'], rmdir(folder), undefined);
+    await unless(['ENOENT'], syncDirectory(directory), undefined);
+    await unless(['ENOENT', 'ENOTEMPTY'], rmdir(directory), undefined);
   }
 
   private pathOf(name: string): string {
@@ -86,11 +86,11 @@ export class FolderStore {
  * Durably creates a directory and its parents. Node's recursive `mkdir` loops forever on a file system that returns
  * `ENOENT`, as procfs does.
  */
-async function makeFolder(folder: string): Promise<void> {
-  if ((await unless(['ENOENT'], stat(folder), null)) !== null) return;
-  await makeFolder(path.dirname(folder));
-  await unless(['EEXIST'], mkdir(folder, { mode: 0o700 }), undefined);
-  await syncFolder(path.dirname(folder));
+async function makeDirectory(directory: string): Promise<void> {
+  if ((await unless(['ENOENT'], stat(directory), null)) !== null) return;
+  await makeDirectory(path.dirname(directory));
+  await unless(['EEXIST'], mkdir(directory, { mode: 0o700 }), undefined);
+  await syncDirectory(path.dirname(directory));
 }
 
 /** Returns the value of `result`, or `fallback` if the promise rejects with one of these error codes. */

@@ -5,12 +5,12 @@
 import { isError } from '../../base/index.js';
 import type { ErrorReason, Fatal } from '../../base/index.js';
 import type { NodeSettings } from '../../settings/index.js';
-import { DiskGuard, FolderGuard, raiseFormat, StorageError } from '../../storage/index.js';
+import { DiskGuard, DirectoryGuard, raiseFormat, StorageError } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
 
 const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 };
 
-export interface DataFolderDeps {
+export interface DataDirectoryDeps {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
   /** Randomly generated at each node start. */
@@ -20,20 +20,20 @@ export interface DataFolderDeps {
   readonly onLow: () => void;
 }
 
-export class DataFolder {
+export class DataDirectory {
   private readonly space: DiskGuard;
-  private readonly presence: FolderGuard;
+  private readonly presence: DirectoryGuard;
   private stopped = false;
   /** The version that the FORMAT file should have. */
   private formatVersion = 0;
   private isRaisingFormat = false;
 
-  constructor(private readonly deps: DataFolderDeps) {
+  constructor(private readonly deps: DataDirectoryDeps) {
     const { ports, settings, nonce, fatal, onLow } = deps;
     const { logger, files, timers, metrics } = ports;
-    const folder = settings.data;
+    const directory = settings.data;
     const disk = settings.storage === 'memory' ? NO_RESERVE : settings.disk;
-    this.space = new DiskGuard({ folder, files, timers, logger, metrics, ...disk }, (state) => {
+    this.space = new DiskGuard({ directory, files, timers, logger, metrics, ...disk }, (state) => {
       if (state === 'low') onLow();
     });
     metrics.gaugeValue(
@@ -41,7 +41,7 @@ export class DataFolder {
       '1 if the node runs with `--storage memory`, so it keeps nothing on disk and restarts as a new node',
       () => (settings.storage === 'memory' ? 1 : 0),
     );
-    this.presence = new FolderGuard({ folder: `${folder}/log`, files, timers, mark: nonce }, () => {
+    this.presence = new DirectoryGuard({ directory: `${directory}/log`, files, timers, mark: nonce }, () => {
       const gone = this.goneError();
       fatal('disk', gone.message, gone);
     });
