@@ -27,7 +27,7 @@ interface Rule {
 const RULES: Readonly<Record<string, Rule>> = {
   imports: {
     check: checkImports,
-    about: 'a folder imports only lower levels, through their index, without cycles',
+    about: 'a directory imports only lower levels, through their index, without cycles',
     breaking: {
       'higher-level': ['lower-levels-only-raft', 'sees-only-raft'],
       'same-level': ['lower-levels-only-kv', 'sees-only-kv'],
@@ -133,7 +133,7 @@ const RULES: Readonly<Record<string, Rule>> = {
   },
   directories: {
     check: checkDirectories,
-    about: "sibling subfolders don't import each other in a cycle",
+    about: "sibling subdirectories don't import each other in a cycle",
     breaking: { cycle: ['src/kv/feed -> src/kv/table -> src/kv/state -> src/kv/feed'] },
   },
 };
