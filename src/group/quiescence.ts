@@ -13,8 +13,8 @@ import type { ReplicaContext } from './replica-context.js';
 const DUE_SOON_MS = 1000;
 
 /**
- * A leader stays awake while its table is being compacted, but for at most this many ticks (one minute). Compaction
- * then continues with the next writes.
+ * A leader stays awake while one of its shard's in-memory hash tables is being compacted, but for at most this many
+ * ticks (one minute). Compaction then continues with the next writes.
  */
 const COMPACTING_TICKS_MAX = 1200;
 

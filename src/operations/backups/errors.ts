@@ -37,7 +37,8 @@ export function newerVersionError(file: string, what: string): TargetError {
 }
 
 export function olderFormatError(file: string, found: number, known: number): TargetError {
-  // The commands go in the message, because commands in `next` get this cluster's endpoint appended.
+  // `quorate export` must run against the old cluster, so it goes in the message. In `next`, the CLI would append this
+  // cluster's connection options to it.
   const what =
     `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
     'restore it with the old build and run `quorate export` there, then run `quorate import` with this build';
@@ -45,7 +46,7 @@ export function olderFormatError(file: string, found: number, known: number): Ta
   return new TargetError('UNSUPPORTED_VERSION', what, next);
 }
 
-/** `doing` is a phrase such as `writing FILE`. Errors from the cluster or from a check are returned unchanged. */
+/** `doing` is a phrase such as `writing FILE`. A `QuorateError` is returned unchanged. */
 export function asTargetError(error: unknown, doing: string, target: string): QuorateError {
   if (QuorateError.is(error)) return error;
   const { code = '', name, message } = error as NodeJS.ErrnoException;

@@ -87,12 +87,12 @@ export class HandOverHold {
       const what = `plan ${runningPlan} is ${doing} keys between shards`;
       const isPaused = plan?.state === 'paused';
       if (isPaused || ports.monoMs() >= endMs) {
-        const end = isPaused ? `\`quorate plan resume ${runningPlan}\`` : 'wait for it to finish';
+        const end = isPaused ? `run \`quorate plan resume ${runningPlan}\`` : 'wait for the plan to finish';
         throw new QuorateError(
           'REFUSED',
           `the restore can't start: ${what}${isPaused ? ', and is paused' : ''}`,
           {
-            next: `${end}, or \`quorate plan abort ${runningPlan}\`; then run the command again`,
+            next: `${end}, or run \`quorate plan abort ${runningPlan}\`; then run the restore again`,
           },
         );
       }

@@ -26,7 +26,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   if (damaged.length > 0) {
     const next =
       "this doesn't recover automatically. First check what you would lose by recovering from the most complete replica";
-    const what = `${namesOf(damaged)}: most replicas may have lost acknowledged writes, and there is no leader`;
+    const what = `${namesOf(damaged)}: at least half of the replicas may have lost acknowledged writes, and there is no leader`;
     found.push(problem('shards_suspect', what, next, ...recoveries(damaged, nodes)));
   }
   if (passing.length > 0) {
@@ -106,7 +106,12 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
     return [problem('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
   const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
   return [
-    problem('replicas_halted', down, `${next}. Otherwise turn the failing request into an error`, skip),
+    problem(
+      'replicas_halted',
+      down,
+      `${next}. Otherwise skip the request, so that it returns an error instead of halting the shard`,
+      skip,
+    ),
   ];
 }
 
@@ -134,7 +139,7 @@ function withoutMajority(
   return problem(
     'shards_lost',
     what,
-    `${again}. Only if ${away.length === 1 ? 'it is' : 'they are'} permanently lost, check what a recovery would lose`,
+    `${again}. If ${away.length === 1 ? 'that node is' : 'those nodes are'} permanently lost, check what a recovery would lose`,
     ...commands,
   );
 }
@@ -157,8 +162,8 @@ function isUnserved({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): b
 }
 
 /**
- * A replica whose disk lost data doesn't participate until it is replaced, and replacing it needs a majority of healthy
- * replicas.
+ * Whether the shard has too many suspect replicas to repair itself. A suspect replica doesn't vote, and replacing it
+ * needs a healthy majority.
  */
 function isDamaged({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
   const voters = replicas.filter(({ isLearner }) => !isLearner);

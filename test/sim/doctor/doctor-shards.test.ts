@@ -78,7 +78,7 @@ test('finding shards_lost: the nodes are restarted, and no suggested command wou
   const gone = loseMajority(world, 1);
   const { next } = await world.find('shards_lost');
   expect(next).toMatch(
-    /^restart nodes [\d, ]+, which loses no data\. Only if they are permanently lost, check what a recovery would lose$/,
+    /^restart nodes [\d, ]+, which loses no data\. If those nodes are permanently lost, check what a recovery would lose$/,
   );
   const away = (await world.examine())?.filter(({ kind }) => kind === 'node_down');
   expect(away?.map(({ commands }) => commands)).toEqual([[], []]);

@@ -1,6 +1,7 @@
 /**
- * Runs a command on all keys, or a command with keys in multiple shards on a `transactions=fast` listener. Each shard
- * gets one part, which is atomic by itself, and the results are joined into one reply.
+ * Runs a command that is split across shards: either a whole-keyspace command such as DBSIZE, or a multi-key command on
+ * a `transactions=fast` listener. Each shard gets one part, which is atomic by itself, and the results are joined
+ * into one reply.
  *
  * If a part fails, the command fails, and the reply reports the worst failure. If only some parts of a write were
  * applied, neither success nor "nothing was applied" would be true, so the reply is `OUTCOMEUNKNOWN`.

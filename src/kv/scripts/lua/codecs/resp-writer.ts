@@ -81,7 +81,7 @@ export class RespWriter implements Job {
   private readonly start: number;
   private isStarted = false;
   private walk: TableWalk | null = null;
-  /** The header type to write for `walk` once it has been measured. */
+  /** The header type (map or set) to write once `walk` has counted its table's keys. */
   private walkType: number = RespType.map;
   /** The string being written, or null. `textAt` is the position reached so far. */
   private text: string | null = null;
