@@ -276,7 +276,7 @@ test('C3 C4 when links also break, no outcome is unknown and the order is preser
 
 test('C3 C4 the order is preserved when commands are relayed through a third node and then sent directly again', () => {
   let passedOn = 0;
-  for (let seed = 201; seed <= 215; seed++) {
+  for (let seed = 201; seed <= 200 + seedsToPlay(15); seed++) {
     try {
       const run = runSchedule(seed, LONG_CUTS, 1_500);
       check(run);

@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../src/base/index.js';
 import { planLeaders, type PlacedShard, type PlacementNode } from '../../src/topology/index.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 interface Cluster {
   readonly nodes: readonly PlacementNode[];
@@ -68,7 +69,7 @@ test('no node leads two more shards than a node that it can transfer leadership 
         }
       }
     }),
-    { numRuns: 300 },
+    { numRuns: seedsToPlay(300) },
   );
 });
 
@@ -82,7 +83,7 @@ test('leaders that are spread evenly stay', () => {
       });
       expect(planLeaders(cluster.nodes, shards)).toEqual([]);
     }),
-    { numRuns: 300 },
+    { numRuns: seedsToPlay(300) },
   );
 });
 
@@ -111,6 +112,6 @@ test('no other choice of leaders is more even, or equally even with two fewer ch
       expect(unevenness).toBe(best[0]);
       expect(changes).toBeLessThanOrEqual(best[1] + 1);
     }),
-    { numRuns: 300 },
+    { numRuns: seedsToPlay(300) },
   );
 });

@@ -3,8 +3,9 @@ import { expect, it } from 'vitest';
 
 import { LARGE_STEPS, limitsOf } from '../fuzz/lua/hostile-programs.js';
 import { HostileMode } from '../fuzz/lua/hostile.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
-const PROGRAMS = 400;
+const PROGRAMS = seedsToPlay(400);
 
 it('hostile programs never throw, stay within their budget, and have the same result in a cold and a warm engine', async () => {
   const mode = new HostileMode();

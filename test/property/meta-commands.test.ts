@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../src/base/index.js';
 import { encodeBootstrap, MetaMachine } from '../../src/meta/index.js';
 import { makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 function restored(from: MetaMachine): MetaMachine {
   const twin = new MetaMachine(() => undefined);
@@ -18,7 +19,7 @@ function restored(from: MetaMachine): MetaMachine {
 }
 
 test('ids are stable, versions grow only on changes, and snapshots lead to the same state', () => {
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(40); seed++) {
     const prng = new Prng(seed);
     const machine = new MetaMachine(() => undefined);
     const ids = new Map<string, number>();

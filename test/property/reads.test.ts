@@ -11,6 +11,7 @@ import { readFlags } from '../../src/group/index.js';
 import type { LeaseOptions } from '../../src/raft/index.js';
 import { getCommand, incrCommand, RecordingSink } from '../support/loop/commands.js';
 import { TestHosts } from '../support/loop/hosts.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 const GROUP = 1;
 /** Ten ticks of 10 ms; clocks may differ by a tenth. */
@@ -143,7 +144,7 @@ function drawRates(prng: Prng): number[] {
 test('E7 E8 no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
   const totals = new Map<Way, number>();
   let underLease = 0;
-  for (let seed = 1; seed <= 8; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(8); seed++) {
     const counts = play(seed, drawRates(new Prng(seed).stream('rates')), LEASE);
     expect(counts.acknowledged).toBeGreaterThan(100);
     underLease += counts.underLease;
@@ -154,7 +155,7 @@ test('E7 E8 no read misses an acknowledged write, under leases and any clock dri
 });
 
 test('E7 without leases, any clock speed is safe and no read uses a lease', () => {
-  for (let seed = 1; seed <= 4; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(4); seed++) {
     const counts = play(seed, [0.4, 1, 1.2], null);
     expect([counts.underLease, counts.acknowledged > 100]).toEqual([0, true]);
   }

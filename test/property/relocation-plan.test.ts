@@ -14,6 +14,7 @@ import {
   type Relocation,
   type RelocationPlan,
 } from '../../src/topology/index.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 interface Cluster {
   readonly nodes: readonly PlacementNode[];
@@ -147,7 +148,7 @@ test('every shard gets its replicas, loses none that it needs, and nodes keep to
       }
       expect(plan.problems.some((text) => text.includes('each shard should have'))).toBe(takers < replicas);
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -170,7 +171,7 @@ test('no replica shares a failure domain if moving it to another node would avoi
         }
       }
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -183,7 +184,7 @@ test('a plan that was carried out leaves nothing to plan', () => {
       if (mode === 'balance')
         expect(planRelocations(nodes, after, replicas, 'needed').relocations).toEqual([]);
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -196,7 +197,7 @@ test('without labels every node comes within one replica of its share', () => {
       for (const [id, load] of loads)
         expect(Math.abs(load - (shares.get(id) as number))).toBeLessThan(1 + 1e-6);
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -215,7 +216,7 @@ test('equal nodes are balanced by the fewest moves', () => {
       const { relocations } = planRelocations(nodes, shards, replicas, 'balance');
       expect(movesOf(relocations)).toBe(Math.max(surplus, lack));
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -282,7 +283,7 @@ function expectFewMoves(nodeCount: number, shardCount: number, zones: number): v
 test('a new node takes its share, and few other replicas move', () => {
   fc.assert(
     fc.property(founded, ({ nodeCount, shards, zones }) => expectFewMoves(nodeCount, shards, zones)),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -308,7 +309,7 @@ test('when a node leaves, only its replicas move, except for rounding', () => {
         its + DETOURS_MAX,
       );
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });
 
@@ -318,6 +319,6 @@ test('the plan does not depend on the order in which nodes and shards are listed
       const plan = planRelocations(nodes, shards, replicas, mode);
       expect(planRelocations([...nodes].reverse(), [...shards].reverse(), replicas, mode)).toEqual(plan);
     }),
-    { numRuns: 100 },
+    { numRuns: seedsToPlay(100) },
   );
 });

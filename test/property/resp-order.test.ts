@@ -6,6 +6,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from '../unit/api/resp/kv-gateway.js';
 import { multibulk, RespHarness } from '../unit/api/resp/resp-harness.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 const key = fc.integer({ min: 0, max: 12 }).map((n) => `key${n}`);
 const value = fc.oneof(
@@ -60,7 +61,7 @@ describe('a pipeline', () => {
         rough.takeAll(client, choose);
         expect(client.text).toBe(expected);
       }),
-      { numRuns: 60 },
+      { numRuns: seedsToPlay(60) },
     );
   });
 });
@@ -99,7 +100,7 @@ describe('arbitrary bytes', () => {
         harness.settle();
         expect(client.text).toMatch(/^([-+:$*%_][^]*\r\n)?$/);
       }),
-      { numRuns: 300 },
+      { numRuns: seedsToPlay(300) },
     );
   });
 });

@@ -2,6 +2,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { multibulk, RespHarness } from '../unit/api/resp/resp-harness.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 const commands = `
   CLIENT COMMAND CONFIG INFO LATENCY MEMORY MODULE SLOWLOG WAIT WAITAOF TIME ROLE LASTSAVE BGSAVE BGREWRITEAOF LOLWUT
@@ -40,6 +41,6 @@ it('server commands return one reply for any arguments', () => {
         expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
       }
     }),
-    { numRuns: 500 },
+    { numRuns: seedsToPlay(500) },
   );
 });

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
 import { planFirstPlacement } from '../../src/topology/index.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 function spread(counts: Iterable<number>): number {
   const list = [...counts];
@@ -16,7 +17,7 @@ function countsOf(ids: readonly number[], seen: Iterable<number>): Map<number, n
 
 test('the replica counts and preferred leader counts of any two nodes differ by at most one', () => {
   const prng = new Prng(11);
-  for (let round = 0; round < 300; round++) {
+  for (let round = 0; round < seedsToPlay(300); round++) {
     const ids = Array.from({ length: prng.between(1, 20) }, (_, i) => i * 3 + 1);
     const shards = prng.between(1, 80);
     const replicas = prng.between(1, 5);
@@ -39,7 +40,7 @@ test('the replica counts and preferred leader counts of any two nodes differ by 
 
 test('with enough domains no shard has two replicas in one, however uneven they are', () => {
   const prng = new Prng(12);
-  for (let round = 0; round < 200; round++) {
+  for (let round = 0; round < seedsToPlay(200); round++) {
     const replicas = prng.between(1, 4);
     const domainCount = prng.between(replicas, 6);
     const nodes = Array.from({ length: prng.between(domainCount, 15) }, (_, i) => ({

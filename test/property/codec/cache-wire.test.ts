@@ -5,7 +5,7 @@
  */
 import type { MethodDefinition } from '@grpc/proto-loader';
 import fc from 'fast-check';
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { MessageType } from '../../../src/base/protobuf/index.js';
 import { Prng } from '../../../src/base/index.js';
 import {
@@ -50,8 +50,9 @@ import {
   type Shape,
 } from './cache-wire-support.js';
 
-// The same cases in every run.
-fc.configureGlobal({ seed: 71, numRuns: 60 });
+// The same cases in every run. Other test files share this worker, and must not inherit the setting.
+beforeAll(() => fc.configureGlobal({ seed: 71, numRuns: 60 }));
+afterAll(() => fc.resetConfigureGlobal());
 
 const seed = fc.integer({ min: 0, max: 0x7fffffff });
 const flag = fc.boolean();

@@ -5,8 +5,9 @@
 import { test } from 'vitest';
 import { runLifecycleArena } from '../../sim/mutants/lifecycle-arena.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
-const SEEDS = 40;
+const SEEDS = seedsToPlay(40);
 
 function playAll(arena: (seed: number) => void): void {
   for (let seed = 1; seed <= SEEDS; seed++) {

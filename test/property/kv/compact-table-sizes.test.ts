@@ -12,6 +12,7 @@ import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import { SEGMENT_BYTES } from '../../../src/kv/table/arenas.js';
 import { LARGE_FROM } from '../../../src/kv/table/segment-store.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 /** An item is large if its key and value together exceed this size. `compare` fails if `segment-store.ts` disagrees. */
 const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
@@ -229,15 +230,18 @@ class Exercise {
 }
 
 describe('the compact table keeps every byte', () => {
-  it.each([31, 32])('of items at and near the sizes where their encoding changes, seed %i', (seed) => {
-    const exercise = new Exercise(seed);
-    exercise.run();
-    expect([...exercise.reached].sort()).toEqual([
-      'cleared under a view',
-      'expired',
-      'moved by compaction',
-      'overwritten in place',
-      'view read to its end',
-    ]);
-  });
+  it.each([31, 32].slice(0, seedsToPlay(2)))(
+    'of items at and near the sizes where their encoding changes, seed %i',
+    (seed) => {
+      const exercise = new Exercise(seed);
+      exercise.run();
+      expect([...exercise.reached].sort()).toEqual([
+        'cleared under a view',
+        'expired',
+        'moved by compaction',
+        'overwritten in place',
+        'view read to its end',
+      ]);
+    },
+  );
 });

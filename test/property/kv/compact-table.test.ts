@@ -288,7 +288,7 @@ describe('items at the limits of their encodings', () => {
         table.check();
         return table.itemCount === model.size;
       }),
-      { numRuns: 100, seed: 7 },
+      { numRuns: seedsToPlay(100), seed: 7 },
     );
   });
 });

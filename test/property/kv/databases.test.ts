@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DATABASE_COUNT } from '../../../src/kv/index.js';
 import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const KEYS = ['a', 'b', 'c', 'd'];
 
@@ -78,7 +79,7 @@ function stepOf(prng: Prng, model: Model, count: number): Step {
 }
 
 test('databases behave like maps', () => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(20); seed++) {
     const prng = new Prng(seed);
     const model = new Model();
     const d = new KvDriver();

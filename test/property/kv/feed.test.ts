@@ -19,6 +19,7 @@ import {
 } from '../../../src/kv/index.js';
 import { FeedCopy, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 interface LoggedEntry {
   readonly term: number;
@@ -197,7 +198,7 @@ function versionsOf(items: Items): string {
 
 test('a copy that is updated by events equals the state, whichever replica they are read from', () => {
   const tally: Tally = { tooOld: 0, ahead: 0, ends: 0, wholes: 0 };
-  for (let seed = 1; seed <= 6; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(6); seed++) {
     const prng = new Prng(seed);
     const log = new Log(prng.stream('log'));
     const replicas = [
@@ -233,7 +234,7 @@ test('a copy that is updated by events equals the state, whichever replica they 
 
 test('replicas return the same bytes and the same next position, as far back as both have events', () => {
   let compared = 0;
-  for (let seed = 101; seed <= 106; seed++) {
+  for (let seed = 101; seed <= 100 + seedsToPlay(6); seed++) {
     const prng = new Prng(seed);
     const log = new Log(prng.stream('log'));
     const wide = new FollowingReplica(log, { bytesMax: 1 << 20, eventsMax: 100_000 });

@@ -18,6 +18,7 @@ import {
   type SetOptions,
   type Shown,
 } from '../../unit/kv/kv-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const VALUE_BYTES_MAX = 64;
 const START_MS = 1_000_000;
@@ -432,7 +433,7 @@ function runRandom(seed: number, entries: number, keyCount: number): { driver: K
 }
 
 test('the state machine returns the same results as the model', () => {
-  for (let seed = 1; seed <= 6; seed++) runRandom(seed, 500, 20);
+  for (let seed = 1; seed <= seedsToPlay(6); seed++) runRandom(seed, 500, 20);
   runRandom(7, 1500, 3000);
 });
 
@@ -482,7 +483,7 @@ test('no bytes make apply or read throw, and two replicas reach the same state w
   const a = createKv(OPTIONS);
   const b = createKv(OPTIONS);
   const out = new ByteWriter();
-  for (let round = 0; round < 8000; round++) {
+  for (let round = 0; round < seedsToPlay(8000); round++) {
     let bytes = prng.pick(driver.log).slice();
     for (let changes = prng.between(1, 4); changes > 0; changes--) {
       if (bytes.length > 0) bytes[prng.below(bytes.length)] = prng.pick([0, 1, 255, prng.below(256)]);

@@ -8,6 +8,7 @@ import { createKv, Item, type Kv } from '../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const OPTIONS = { ...DEFAULTS, valueBytesMax: 1 << 22, scripts: scriptRunner };
 const NOW_MS = 1_000_000;
@@ -71,41 +72,44 @@ function contentsOf(kv: Kv): string[] {
   return [Buffer.from(header as Uint8Array).toString('hex'), `feed at ${kv.feed.version}`, ...items.sort()];
 }
 
-test.each([1, 2, 3])('pauses change nothing, and a failed transaction leaves no trace (seed %i)', (seed) => {
-  const prng = new Prng(seed);
-  const steady = createKv(OPTIONS);
-  const pausing = createKv({ ...OPTIONS, sliceSteps: prng.pick([1, 40, 1000]) });
-  let index = 0;
-  let pauses = 0;
-  const applyToBoth = (timeMs: number, commands: Uint8Array[]): string[] => {
-    const entry = encodeEntry(timeMs, commands);
-    const expected = applyAll(steady, ++index, entry);
-    const actual = applyAll(pausing, index, entry);
-    pauses += actual.pauses;
-    expect(actual.results.join() === expected.results.join(), `results of entry ${index}`).toBe(true);
-    expect(pausing.stateHash()).toBe(steady.stateHash());
-    return expected.results;
-  };
-  const someCommands = (): Uint8Array[] =>
-    Array.from({ length: prng.between(1, 8) }, () => randomCommand(prng));
+test.each([1, 2, 3].slice(0, seedsToPlay(3)))(
+  'pauses change nothing, and a failed transaction leaves no trace (seed %i)',
+  (seed) => {
+    const prng = new Prng(seed);
+    const steady = createKv(OPTIONS);
+    const pausing = createKv({ ...OPTIONS, sliceSteps: prng.pick([1, 40, 1000]) });
+    let index = 0;
+    let pauses = 0;
+    const applyToBoth = (timeMs: number, commands: Uint8Array[]): string[] => {
+      const entry = encodeEntry(timeMs, commands);
+      const expected = applyAll(steady, ++index, entry);
+      const actual = applyAll(pausing, index, entry);
+      pauses += actual.pauses;
+      expect(actual.results.join() === expected.results.join(), `results of entry ${index}`).toBe(true);
+      expect(pausing.stateHash()).toBe(steady.stateHash());
+      return expected.results;
+    };
+    const someCommands = (): Uint8Array[] =>
+      Array.from({ length: prng.between(1, 8) }, () => randomCommand(prng));
 
-  applyToBoth(NOW_MS, [RULES]);
-  let rollbacks = 0;
-  for (let round = 1; round <= 60; round++) {
-    applyToBoth(NOW_MS + round, [...someCommands(), cmd.transaction(someCommands())]);
-    const before = contentsOf(pausing);
-    const hashBefore = pausing.stateHash();
-    // A checkpoint is being written during the rollback.
-    const checkpoint = pausing.snapshot();
-    const [result] = applyToBoth(NOW_MS + round, [cmd.transaction([...someCommands(), TOO_MUCH_MEMORY])]);
-    expect(result).toHaveLength(2);
-    if (result === '\x06\x1a') rollbacks++;
-    expect(contentsOf(pausing).join() === before.join(), `state after round ${round}`).toBe(true);
-    expect(loadedFrom(restOf(checkpoint, 1 << 16), OPTIONS).stateHash()).toBe(hashBefore);
-    checkpoint.release();
-  }
-  const rehash = pausing.rehash();
-  while (rehash.step());
-  expect(rehash.isCorrupt).toBe(false);
-  expect(Math.min(pauses, rollbacks)).toBeGreaterThan(30);
-});
+    applyToBoth(NOW_MS, [RULES]);
+    let rollbacks = 0;
+    for (let round = 1; round <= 60; round++) {
+      applyToBoth(NOW_MS + round, [...someCommands(), cmd.transaction(someCommands())]);
+      const before = contentsOf(pausing);
+      const hashBefore = pausing.stateHash();
+      // A checkpoint is being written during the rollback.
+      const checkpoint = pausing.snapshot();
+      const [result] = applyToBoth(NOW_MS + round, [cmd.transaction([...someCommands(), TOO_MUCH_MEMORY])]);
+      expect(result).toHaveLength(2);
+      if (result === '\x06\x1a') rollbacks++;
+      expect(contentsOf(pausing).join() === before.join(), `state after round ${round}`).toBe(true);
+      expect(loadedFrom(restOf(checkpoint, 1 << 16), OPTIONS).stateHash()).toBe(hashBefore);
+      checkpoint.release();
+    }
+    const rehash = pausing.rehash();
+    while (rehash.step());
+    expect(rehash.isCorrupt).toBe(false);
+    expect(Math.min(pauses, rollbacks)).toBeGreaterThan(30);
+  },
+);

@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { call, chunksOf, cmd, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const KEYS = ['a', 'a1', 'ab', 'ab1', 'abc', 'ac', 'b', 'b1', 'c'];
 const KINDS = [
@@ -153,7 +154,7 @@ it('rejections, usage and expiries match the model', () => {
     }
     shard.kv.close();
   });
-  fc.assert(property, { numRuns: 100 });
+  fc.assert(property, { numRuns: seedsToPlay(100) });
 });
 
 it('writes during a scan are counted once, also by a replica that starts from a snapshot meanwhile', () => {
@@ -178,5 +179,5 @@ it('writes during a scan are counted once, also by a replica that starts from a 
     expect(follower.stateHash()).toBe(shard.kv.stateHash());
     for (const kv of [shard.kv, follower]) kv.close();
   });
-  fc.assert(property, { numRuns: 8 });
+  fc.assert(property, { numRuns: seedsToPlay(8) });
 });

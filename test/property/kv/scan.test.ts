@@ -6,6 +6,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const END = 2 ** 32;
 
@@ -87,7 +88,7 @@ describe('a scan of all keys in pages', () => {
       fc.property(fc.nat(2500), fc.integer({ min: 1, max: 400 }), rounds, (size, countMax, steps) => {
         checkWalk(size, Math.max(countMax, Math.ceil(size / 60)), null, () => true, steps);
       }),
-      { numRuns: 60, seed: 122 },
+      { numRuns: seedsToPlay(60), seed: 122 },
     );
   });
 
@@ -97,7 +98,7 @@ describe('a scan of all keys in pages', () => {
       fc.property(fc.integer({ min: 50, max: 300 }), rounds, (countMax, steps) => {
         checkWalk(2000, countMax, '[1-3]*5', (key) => /^[1-3].*5$/.test(key), steps);
       }),
-      { numRuns: 25, seed: 123 },
+      { numRuns: seedsToPlay(25), seed: 123 },
     );
   });
 

@@ -12,6 +12,7 @@ export class FakeDirectory implements ClusterDirectory {
   readonly addresses = new Map<number, NodeAddresses>();
   /** The slot ranges of shards 1, 2, and so on. A test may replace them. */
   ranges: readonly SlotRange[];
+  private built: { readonly inputs: string; readonly map: ShardMap } | null = null;
 
   constructor(
     shardCount = 4,
@@ -43,6 +44,18 @@ export class FakeDirectory implements ClusterDirectory {
 
   map(): ShardMap {
     if (!this.mapKnown) return EMPTY_SHARD_MAP;
+    // Building a map fills a table of all slots, which costs more than most commands.
+    const inputs = JSON.stringify([
+      [...this.addresses],
+      this.ranges,
+      this.routingVersion,
+      this.routingChanges,
+    ]);
+    if (this.built?.inputs !== inputs) this.built = { inputs, map: this.buildMap() };
+    return this.built.map;
+  }
+
+  private buildMap(): ShardMap {
     return new ShardMap(
       7,
       [...this.addresses].map(([id, addresses]) => ({ id, addresses, instanceId: `i${id}`, state: 'up' })),

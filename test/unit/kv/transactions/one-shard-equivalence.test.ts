@@ -153,7 +153,7 @@ test.each(SEEDS)('four shards answer and store what one shard does (seed %i)', (
   const clusters = new Clusters(prng);
   const { compare, shards } = clusters;
 
-  for (let step = 0; step < 500; step++, clusters.nowMs += prng.below(2000)) {
+  for (let step = 0; step < seedsToPlay(500); step++, clusters.nowMs += prng.below(2000)) {
     const request = drawRequest(prng);
     compare(request, `step ${step}: ${Buffer.from(request.subarray(0, 200)).toString('latin1')}`);
     for (const key of KEYS) {

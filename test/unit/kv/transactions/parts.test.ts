@@ -13,6 +13,7 @@ import {
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
+import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { step } from './part-requests.js';
 
 const newShard = (): KvDriver => new KvDriver({ scripts: scriptRunner });
@@ -179,7 +180,7 @@ test('corrupt steps neither throw nor make replicas diverge', () => {
     step.validate(new Uint8Array(25)),
     ...[step.finish(1), step.finish(1, false), step.forget(1), step.forget(2), step.resolve(1)],
   ];
-  for (let round = 0; round < 150; round++) {
+  for (let round = 0; round < seedsToPlay(150); round++) {
     const [leader, follower] = [newShard(), newShard()];
     for (let index = 1; index <= 40; index++) {
       let request = prng.pick(samples).slice();
