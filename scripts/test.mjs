@@ -96,7 +96,7 @@ async function runBackground() {
     await runTests(isShort ? projects('quick') : projects('quick', 'sim'), LOW_PRIORITY);
 }
 
-await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]);
+await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs'), '--if-needed']);
 await Promise.all([runForeground(), runBackground()]);
 for (const failure of failures) console.log(failure);
 if (total.skipped > 0)
