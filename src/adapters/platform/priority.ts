@@ -90,7 +90,7 @@ export function lowerHelperPriority(): void {
   try {
     const threads = readdirSync('/proc/self/task').map(Number);
     for (const thread of inOrderOfStart(threads, process.pid).slice(1, 1 + HELPERS))
-      os.setPriority(thread, HELPER_NICE);
+      os.setPriority(thread, Math.max(os.getPriority(thread), HELPER_NICE));
   } catch {
     // Not permitted here, so leave the priorities unchanged.
   }
