@@ -366,8 +366,8 @@ function checkCombinations(settings: NodeSettings): string[] {
 }
 
 /**
- * Warns if `limits.valueBytesMax` is above its default. Each value is applied in a single turn of the event loop, so a
- * large value delays everything else.
+ * Warns if `limits.valueBytesMax` is above its default. A node processes one large value at a time, and a
+ * shard's later entries wait for it (docs/decisions/0054-large-values.md).
  */
 function warnAboutLargeValues({ limits }: NodeSettings): string[] {
   const usual = nodeSettingsSchema.parse({}).limits.valueBytesMax;
