@@ -276,7 +276,8 @@ test('C3 C4 when links also break, no outcome is unknown and the order is preser
 
 test('C3 C4 the order is preserved when commands are relayed through a third node and then sent directly again', () => {
   let passedOn = 0;
-  for (let seed = 201; seed <= 200 + seedsToPlay(15); seed++) {
+  const seeds = seedsToPlay(15);
+  for (let seed = 201; seed <= 200 + seeds; seed++) {
     try {
       const run = runSchedule(seed, LONG_CUTS, 1_500);
       check(run);
@@ -285,7 +286,7 @@ test('C3 C4 the order is preserved when commands are relayed through a third nod
       throw new Error(`seed ${seed}: ${String(error)}`, { cause: error });
     }
   }
-  expect(passedOn).toBeGreaterThan(1_000);
+  expect(passedOn / seeds).toBeGreaterThan(67);
 });
 
 test('most commands in a run succeed, so the schedule is meaningful', () => {

@@ -144,14 +144,15 @@ function drawRates(prng: Prng): number[] {
 test('E7 E8 no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
   const totals = new Map<Way, number>();
   let underLease = 0;
-  for (let seed = 1; seed <= seedsToPlay(8); seed++) {
+  const seeds = seedsToPlay(8);
+  for (let seed = 1; seed <= seeds; seed++) {
     const counts = play(seed, drawRates(new Prng(seed).stream('rates')), LEASE);
     expect(counts.acknowledged).toBeGreaterThan(100);
     underLease += counts.underLease;
     for (const [way, count] of counts.answered) totals.set(way, (totals.get(way) ?? 0) + count);
   }
-  for (const way of WAYS) expect(totals.get(way)).toBeGreaterThan(500);
-  expect(underLease).toBeGreaterThan(500);
+  for (const way of WAYS) expect(totals.get(way)).toBeGreaterThan(63 * seeds);
+  expect(underLease).toBeGreaterThan(63 * seeds);
 });
 
 test('E7 without leases, any clock speed is safe and no read uses a lease', () => {

@@ -1,6 +1,6 @@
 /**
  * Chooses the items to evict when a shard is over its budget. It cycles through the table's pages like a clock hand,
- * and treats each page as a sample of about 40 items. From each page, it chooses the items whose scores are in the
+ * and treats each page as a sample of about 48 items. From each page, it chooses the items whose scores are in the
  * shard's lowest 5%. The policy computes the scores (`ranking.ts`).
  *
  * The evictor isn't part of the replicated state. It sees only its own replica's reads, and its choices are applied
@@ -48,7 +48,7 @@ export interface Evictor {
 /** The fraction of a page's items to choose. It rises up to `SHARE_MAX` when a lot must be freed at once. */
 const SHARE = 0.05;
 const SHARE_MAX = 0.5;
-/** The maximum number of pages sampled in one call. A page has about 40 items. */
+/** The maximum number of pages sampled in one call. A page has about 48 items. */
 const PAGES_MAX = 128;
 /**
  * If a call finds too few items, it adds up to this many more, by taking the lowest-scoring item of each further page.

@@ -196,9 +196,11 @@ function versionsOf(items: Items): string {
   return lines.sort().join('\n');
 }
 
+const SEEDS = seedsToPlay(6);
+
 test('a copy that is updated by events equals the state, whichever replica they are read from', () => {
   const tally: Tally = { tooOld: 0, ahead: 0, ends: 0, wholes: 0 };
-  for (let seed = 1; seed <= seedsToPlay(6); seed++) {
+  for (let seed = 1; seed <= SEEDS; seed++) {
     const prng = new Prng(seed);
     const log = new Log(prng.stream('log'));
     const replicas = [
@@ -229,12 +231,12 @@ test('a copy that is updated by events equals the state, whichever replica they 
       expect(copy.position).toEqual(replicas[0]?.kv.feed.newest);
     }
   }
-  for (const count of Object.values(tally)) expect(count).toBeGreaterThan(30);
+  for (const count of Object.values(tally)) expect(count).toBeGreaterThan(5 * SEEDS);
 });
 
 test('replicas return the same bytes and the same next position, as far back as both have events', () => {
   let compared = 0;
-  for (let seed = 101; seed <= 100 + seedsToPlay(6); seed++) {
+  for (let seed = 101; seed <= 100 + SEEDS; seed++) {
     const prng = new Prng(seed);
     const log = new Log(prng.stream('log'));
     const wide = new FollowingReplica(log, { bytesMax: 1 << 20, eventsMax: 100_000 });
@@ -259,7 +261,7 @@ test('replicas return the same bytes and the same next position, as far back as 
       from = whole.answer.next;
     }
   }
-  expect(compared).toBeGreaterThan(100);
+  expect(compared).toBeGreaterThan(17 * SEEDS);
 });
 
 test('a reader can resume from every valid position, and from no other', () => {
