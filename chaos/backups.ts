@@ -28,7 +28,10 @@ const PAUSE_MS = [2_000, 6_000] as const;
 const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
-/** An archiver is killed after this many cuts. The next archiver starts with a backup, which is slow under faults. */
+/**
+ * The range for the number of cuts after which an archiver is killed. The next archiver starts with a backup, which is
+ * slow under faults.
+ */
 const ARCHIVER_LIFE_CUTS = [20, 90] as const;
 const POLL_MS = 100;
 /** How many of the archive's cuts are restored: one per `seconds` of run time, between `min` and `max`. */
@@ -41,7 +44,7 @@ const COMPARED_IN_FULL = 2;
 const ATOMIC_KEYS = /^(bank|append|transaction|twin):/;
 const PAGE_KEYS = 500;
 
-/** A cut that a command has reported. It was taken between the two timestamps. */
+/** A cut that a backup command has reported. It was taken between `callNs` and `returnNs`. */
 interface Cut {
   readonly id: string;
   readonly cutMs: number;
@@ -156,9 +159,9 @@ export class Backups {
 }
 
 /**
- * Determines when an archiver took its cuts, without trusting the nodes' clocks. The archiver requests a cut only after
- * it has printed the previous cut. A cut therefore falls between the last poll that didn't find the previous cut's line
- * and the first poll that finds its own line.
+ * Polls an archiver's output to determine when it took its cuts, without trusting the nodes' clocks. The archiver
+ * prints a line for each cut, and only then requests the next cut. A cut therefore falls between the last poll that
+ * didn't find the previous cut's line and the first poll that finds its own line.
  */
 class ArchiverLog {
   private count = 0;

@@ -1,4 +1,6 @@
-/** `npm run kill:checkpoints [-- ROUNDS]` runs kill -9 in the middle of checkpoints, 100 times by default. */
+/**
+ * `npm run kill:checkpoints [-- ROUNDS]` kills a node with kill -9 while it writes a checkpoint, 100 times by default.
+ */
 import { killDuringCheckpoints } from './processes/checkpoint-kills.js';
 import { Sandbox } from './processes/process-cluster.js';
 

@@ -68,13 +68,13 @@ export interface Evidence {
   readonly cluster: ClusterResponse | null;
   /** Descriptions of outdated state that the nodes should have discarded. */
   readonly zombies: readonly string[] | null;
-  /** Descriptions of leftovers from cross-shard transactions. */
+  /** Descriptions of the locks and commit records that cross-shard transactions left behind. */
   readonly locks: readonly string[] | null;
   /** Descriptions of the replicas that differ. */
   readonly differences: readonly string[] | null;
   readonly sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[];
   readonly disks: readonly DiskContents[] | null;
-  /** Failures during the run, which continued as far as it could. */
+  /** The failures that occurred during the run. After a failure, the run continues as far as it can. */
   readonly errors: readonly string[];
   readonly logFiles: readonly string[];
 }

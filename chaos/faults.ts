@@ -262,8 +262,8 @@ export class Nemesis {
   }
 
   /**
-   * Isolates the node, possibly together with a second node if the rest still form a majority. In that case, a shard's
-   * majority may be on the smaller side.
+   * Isolates the node, possibly together with a second node if the rest still form a majority. Two isolated nodes may
+   * hold a majority of some shard's replicas, even though they are the smaller side.
    */
   private async partition(place: number): Promise<void> {
     const { prng, faulty } = this;
@@ -322,8 +322,8 @@ export class Nemesis {
   }
 
   /**
-   * Replaces one node at a time, because all of its data must fit on the other nodes. Its position is empty for a
-   * while, which counts as a fault.
+   * Replaces a random node with a new one, which counts as a fault at that node's position. Only one node is replaced
+   * at a time, because all of its data must fit on the other nodes.
    */
   private async exchange(): Promise<void> {
     const place = this.prng.between(1, this.cluster.size);
@@ -341,7 +341,9 @@ export class Nemesis {
     );
   }
 
-  /** The cluster runs only one hand-over at a time. */
+  /**
+   * Runs a split, merge or slot move. Does nothing if one is in progress, because the cluster runs only one at a time.
+   */
   private async handOver(kind: HandOverFault): Promise<void> {
     if (this.isHandingOver) return;
     this.isHandingOver = true;
@@ -357,8 +359,8 @@ export class Nemesis {
   }
 
   /**
-   * In a random phase of a hand-over, may abort the plan and inject a fault into the coordinator, the source's leader
-   * or the target's leader.
+   * Waits for a random phase of a hand-over. It may then abort the plan, and may inject a fault into the coordinator or
+   * into the leader of the source or target shard.
    */
   private async disturb(plan: number): Promise<void> {
     const { cluster, prng } = this;

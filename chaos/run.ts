@@ -77,7 +77,10 @@ const REST_MS = 10_000;
 const REST_MS_MAX = 180_000;
 /** A build with a planted bug may never settle, and doesn't need to. */
 const BROKEN_REST_MS_MAX = 30_000;
-/** The timeouts for each inspection of a healed cluster, and of a cluster that couldn't be healed. */
+/**
+ * The timeouts for each step that collects evidence at the end of a run: one for a healed cluster, and one for a
+ * cluster that couldn't be healed.
+ */
 const INSPECTION_MS = 240_000;
 const UNHEALED_INSPECTION_MS = 15_000;
 /** The timeout for restoring all of a run's backups. */
@@ -236,7 +239,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   };
 }
 
-/** On a busy machine, nodes may be ready but still not respond in time. */
+/**
+ * Connects an SDK client, and retries on UNAVAILABLE. On a busy machine, nodes may be ready but still not respond in
+ * time.
+ */
 async function connected(options: ConnectOptions): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
   const isThere = async (): Promise<boolean> => {

@@ -34,7 +34,7 @@ export function rangesOf(shards: readonly ShardSlots[], maySplit: boolean): Slot
   });
 }
 
-/** Returns a hash tag for each range, whose keys hash into that range. */
+/** Returns a hash tag for each range. Keys with that tag hash into the range. */
 export function tagsOf(ranges: readonly SlotRange[]): string[] {
   return ranges.map((range) => {
     for (let i = 0; ; i++) if (hasSlot(range, slotOf(`{${i}}`))) return `{${i}}`;

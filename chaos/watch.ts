@@ -11,7 +11,7 @@ import type { ClusterResponse } from '../src/ports/index.js';
 import type { Usage } from './verdict/check-resources.js';
 
 const EVERY_MS = 1_000;
-/** A late response is better than none, although it delays the next sample. */
+/** The timeout for a node's response. It is longer than `EVERY_MS`, because a late sample is better than none. */
 const ANSWER_MS_MAX = 2_000;
 const KIB = 1024;
 

@@ -30,7 +30,7 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
   const place = usePlace();
   const page = pages.find(({ id }) => id === place.page) ?? (pages[0] as Page);
   const problem = useCell(streamProblem);
-  // Follow the cluster's load on every page, so that charts have no gaps and a failed node is noticed.
+  // Subscribe to the cluster's load on every page, so that charts have no gaps and a failed node is noticed.
   const load = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
   const outage = useOutage();
   const [isMenuOpen, setMenuOpen] = useState(false);

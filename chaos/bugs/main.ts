@@ -48,7 +48,8 @@ async function failedChecks(
 }
 
 /**
- * Repeats runs until one detects the bug or time runs out, because what a fault hits depends on the machine's timing.
+ * Repeats runs until one detects the bug or time runs out. One run isn't enough, because the effect of a fault depends
+ * on the machine's timing.
  */
 async function hunt(name: BugName): Promise<boolean> {
   const { rule, faults, workloads, seenBy, evicts = false } = PLANTED_BUGS[name];

@@ -36,7 +36,7 @@ const PIPELINE_CHANCE = 0.2;
 const PIPELINE_MAX = 4;
 const LAST_READS_AT_ONCE = 100;
 
-/** For each command, ARGV holds the number of words, followed by the words. */
+/** A Lua script that runs several commands. For each command, ARGV holds the number of words, followed by the words. */
 const RUN_ALL = `
 local replies, at = {}, 1
 while at <= #ARGV do

@@ -31,10 +31,14 @@ const CHUNK_OWNERSHIP = 20;
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
 /**
- * Terminates the database number in a name. No key contains this character, because each character of a key is a byte.
+ * Separates the database number from the key in a name (`nameOf`). No key contains this character, because each
+ * character of a key is a byte.
  */
 const DATABASE_END = '\u0100';
-/** Marks an item that was replaced by a later change. The feed must deliver an event for that change too. */
+/**
+ * Stands in for an item that a later change had already replaced when its event was read. The feed must deliver an
+ * event for that later change too.
+ */
 const REPLACED = 'replaced by ';
 
 export class FeedCopy {
@@ -46,8 +50,8 @@ export class FeedCopy {
   isWhole = true;
   events = 0;
   /**
-   * The copy may lack values up to this log entry. If a later change had already replaced an item when its event was
-   * read, the copy only has the item's version until it reaches that change.
+   * The copy may lack values until its position reaches this log index. If a later change had already replaced an item
+   * when its event was read, the copy only has the item's version until the later change's event arrives.
    */
   incompleteUpTo = 0;
   /** Called with the text of each event. */
@@ -165,8 +169,8 @@ export class FeedCopy {
 }
 
 /**
- * A copy can't follow a hand-over, because keys appear and disappear without events. The reader must reload the full
- * state.
+ * Whether the events include a hand-over. A copy can't follow one, because keys appear and disappear without events, so
+ * the reader must reload the full state.
  */
 export function hasHandOver(events: Uint8Array): boolean {
   for (const event = new FeedEvents().reset(events); event.next();)
@@ -174,7 +178,7 @@ export function hasHandOver(events: Uint8Array): boolean {
   return false;
 }
 
-/** The name of a key in a copy: the key itself if it is in database 0. */
+/** The name under which a copy stores a key. It starts with the database number, unless that is 0. */
 function nameOf(database: number, key: string): string {
   return database === 0 ? key : database + DATABASE_END + key;
 }
@@ -225,7 +229,7 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   return items;
 }
 
-/** For a large collection, shows only the number of records in each tree. */
+/** Formats an item as text. For a large collection, which is stored in trees, shows only each tree's record count. */
 function showItem(item: Item, recordCounts = item.forest?.trees.map(({ count }) => count) ?? []): string {
   const { version, expiryMs, type, valueBytes, valueStart, valueEnd } = item;
   const value = recordCounts.length > 0 ? recordCounts.join() : latin1(valueBytes, valueStart, valueEnd);

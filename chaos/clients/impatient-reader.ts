@@ -1,7 +1,7 @@
 /**
- * Reads the keys that pulse.ts writes from one node, five times a second, without waiting for earlier replies. A client
- * that waits for replies sends nothing while its node is paused, so it would never see the replies of a leader that was
- * deposed during the pause.
+ * Sends reads to one node five times a second, without waiting for earlier replies. It reads the keys that pulse.ts
+ * writes. A client that waits for replies sends nothing while its node is paused, so it would never see the replies of
+ * a leader that was deposed during the pause.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -21,7 +21,7 @@ export class ImpatientReader {
     private readonly context: ClientContext,
     private readonly tags: readonly string[],
     private readonly prng: Prng,
-    /** The node's zero-based position. */
+    /** The node's zero-based index in the list of addresses. */
     private readonly node: number,
   ) {}
 

@@ -13,7 +13,7 @@ import { record, rest, type ClientContext } from './workers.js';
 
 const PREFIX = 'watched:';
 const KEYS = 24;
-/** The keys are replaced at this interval, so that each key has a short history. */
+/** The writer switches to new keys at this interval, so that each key has a short history. */
 const EPOCH_MS = 4_000;
 const WRITERS = 4;
 const WRITE_PAUSE_MS_MAX = 300;

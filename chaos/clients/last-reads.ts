@@ -1,6 +1,7 @@
 /**
  * The final reads, after all faults are healed. Every key that was written is read, so that late data loss is detected
- * too. These reads are part of the history. The set members that the cluster lists are passed to check-sets.ts.
+ * too. These reads are part of the history. In the `set` workload, each member of the set is a separate key. The
+ * members that the cluster lists are passed to check-sets.ts.
  */
 import type { HistoryStatus } from '../history/history-record.js';
 import { askSdk } from './sdk-calls.js';

@@ -14,7 +14,10 @@ export const MAX_STALE_MS = 1_000;
 const NAMESPACE = 'near';
 const WAYS = ['set', 'delete', 'tag'] as const;
 const KEYS = WAYS.flatMap((way) => [1, 2].map((number) => ({ way, key: `${way}-${number}` })));
-/** This pause is long enough that most cached copies outlive the staleness bound before they are replaced. */
+/**
+ * The maximum pause between writes. It is long enough that most cached copies get older than the staleness bound before
+ * they are replaced.
+ */
 const WRITE_PAUSE_MS_MAX = 4_000;
 const READ_PAUSE_MS_MAX = 100;
 const LOAD_MS_MAX = 40;
@@ -32,7 +35,8 @@ export interface NearRead {
   readonly count: number;
   readonly callMs: number;
   /**
-   * Whether this was a near cache hit on a copy older than the bound. Only the watch can have kept such a copy valid.
+   * Whether this was a near cache hit on a copy older than the staleness bound. Such a copy is only valid because the
+   * near cache watches the cluster for changes.
    */
   readonly reliesOnWatch: boolean;
 }

@@ -17,7 +17,7 @@ export const PULSE_MS = 200;
 const DEADLINE_MS = 3_000;
 const EPOCH_MS = 1_000;
 
-/** Each range gets a new key every second. */
+/** Returns the key to write in the slot range with this hash tag. The key changes every second. */
 export function pulseKey(tag: string, nowNs: number): string {
   return `pulse:${tag}:${Math.floor(nowNs / 1e6 / EPOCH_MS)}`;
 }

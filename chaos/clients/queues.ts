@@ -34,7 +34,10 @@ const POLL_MS = 500;
 const PAGE_JOBS = 1_000;
 
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
-/** The destination lists of `a` and `b` are both in the slot of `a`, so jobs from `b` move across shards. */
+/**
+ * The list that `BLMOVE` moves a list's jobs to. It is always in the slot of list `a`, so jobs from `b` move across
+ * shards.
+ */
 const destinationOf = (key: string): string => `queue:taken:{a}:${key}`;
 /** A job consists of its ID, a space and padding. */
 const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';

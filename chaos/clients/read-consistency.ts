@@ -13,7 +13,9 @@ const LEVELS: readonly Consistency[] = [
   ...(['linearizable', 'linearizable', 'linearizable', 'quorum', 'lease'] as const),
   ...(['follower', 'follower', 'stale', 'stale', 'stale'] as const),
 ];
-/** The first bound can rarely be met without contacting the leader. The last is longer than most faults. */
+/**
+ * The staleness bounds. The first can rarely be met without contacting the leader. The last is longer than most faults.
+ */
 const STALENESS_MS = [100, 1_000, 5_000] as const;
 
 export function drawConsistency(prng: Prng): ReadConsistency {

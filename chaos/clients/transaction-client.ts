@@ -25,7 +25,7 @@ const CLIENTS = 16;
 const PAUSE_MS_MAX = 300;
 /** The reply timeout. It is long because each request in a pipeline may wait for a lock. */
 const REPLY_MS_MAX = 20_000;
-/** A client occasionally switches nodes, so that every node drives transactions. */
+/** The probability that a client switches nodes after a step, so that every node gets to run transactions. */
 const RECONNECT_CHANCE = 0.01;
 
 /** Runs a workload's clients until the run ends. `step` returns the outcome of its last request. */
@@ -50,7 +50,10 @@ export async function runTransactionClients(
   await Promise.all(Array.from({ length: CLIENTS }, (_, i) => loop(prng.stream(`client ${i}`))));
 }
 
-/** Requests that are started together form a pipeline. Throws on a reply that no fault can explain. */
+/**
+ * Requests that are started together are sent as a pipeline. A request throws if it gets a reply that no fault can
+ * explain.
+ */
 export class TransactionClient {
   private connection: Promise<RespConnection | null> | null = null;
 
@@ -145,7 +148,7 @@ async function outcomeOf<T>(call: Promise<T>): Promise<Outcome<T>> {
   }
 }
 
-/** Retries until the request is acknowledged, on a cluster without faults. The request must be idempotent. */
+/** Retries an idempotent request until it is acknowledged. Use it only while the cluster has no faults. */
 export async function retryUntilOk<T>(
   context: ClientContext,
   prng: Prng,

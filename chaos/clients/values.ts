@@ -5,8 +5,9 @@
 import { createHash } from 'node:crypto';
 
 /**
- * With its headers, a value of this size makes a frame that is too large to be copied (`COPIED_FRAME_BYTES_MAX`).
- * Larger values wouldn't cross a run's slowest links before their deadline.
+ * The size of the largest value. With its headers, such a value exceeds `COPIED_FRAME_BYTES_MAX`, so it tests the path
+ * on which nodes send a frame without copying it. Larger values wouldn't cross a run's slowest links before their
+ * deadline.
  */
 export const VALUE_BYTES_MAX = 2 * 1024 * 1024;
 /** Longer values are recorded by their hash. */

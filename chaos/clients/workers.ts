@@ -25,8 +25,8 @@ import {
 const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
 /**
- * The backoff after a failure. If many clients retried immediately, they would keep restarting nodes from becoming
- * ready.
+ * The backoff after a failure. If many clients retried immediately, their load would prevent a restarting node from
+ * becoming ready.
  */
 export const AFTER_FAILURE_MS = 300;
 
@@ -44,7 +44,9 @@ export interface ClientContext {
   isOver: boolean;
 }
 
-/** Sends a request and records it with its reply. A client number must not be reused after an unknown outcome. */
+/**
+ * Sends a request and records it with its reply. After an unknown outcome, the caller must use a new `client` number.
+ */
 export async function record(
   { history, nowNs }: ClientContext,
   client: number,
@@ -135,7 +137,7 @@ export abstract class Worker {
 
   protected close(): void {}
 
-  /** Adds the options that only this kind of client supports to a generated request. */
+  /** Takes a generated request, and adds the options that only this kind of client supports. */
   protected refine(asked: ClientRequest): ClientRequest {
     return asked;
   }

@@ -57,12 +57,18 @@ const KEYS = 12;
 const TTL_MS: readonly [number, number] = [800, 2_000];
 /** This TTL outlasts the period in which clients use a key, so no client may see the key expire. */
 const LONG_TTL_MS: readonly [number, number] = [8_000, 12_000];
-/** The number of `steady` keys. They cover all shards, and stay in use long enough for snapshots to be sent. */
+/**
+ * The number of `steady` keys. They cover all shards, and stay in use long enough for a lagging replica to be sent a
+ * snapshot.
+ */
 const STEADY_KEYS = 48;
 const STEADY_EPOCH_MS = 60_000;
-/** The number of `large` keys. They are never replaced, so that large values don't pile up. */
+/** The number of `large` keys. The same keys are used for the whole run, so that large values don't pile up. */
 const LARGE_KEYS = 3;
-/** The largest `large` value is this many doublings above the smallest. Each doubling is equally likely. */
+/**
+ * The sizes of `large` values range from the maximum divided by 2 to this power, up to the maximum. They are drawn on a
+ * logarithmic scale.
+ */
 const LARGE_DOUBLINGS = 8;
 
 /** The reply that a client received. `output` is null for a missing key. */
@@ -139,14 +145,14 @@ export function draw(
 }
 
 /**
- * Returns the other key of the pair, which is always changed together with `key`. Half of the pairs use a hash tag, so
- * that both keys are in one shard.
+ * Returns the other key of a `transaction` pair, which is always changed together with `key`. Half of the pairs use a
+ * hash tag, so that both keys are in one shard.
  */
 export function twinOf(key: string): string {
   return /[02468]$/.test(key) ? `twin:{${key}}` : `twin:${key}`;
 }
 
-/** The prefix of all member keys. */
+/** The prefix of the `set` workload's keys, each of which is one member. */
 export const MEMBERS = 'set:';
 
 export function isMember(key: string): boolean {

@@ -70,7 +70,7 @@ export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
       createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(ADMIN)),
     async connectResp(address) {
       const client = await RespClient.connect(address, ca);
-      // Like client libraries, this doesn't wait for the reply. If the login fails, the following commands fail too.
+      // Like client libraries, don't wait for the reply to AUTH. If the login fails, the following commands fail too.
       client.call('AUTH', WORKER.user, WORKER.password).catch(() => undefined);
       return client;
     },

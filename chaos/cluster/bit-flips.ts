@@ -1,7 +1,8 @@
 /**
- * Flips one bit of a node's durable data while the node is down. The newest batches are skipped, because losing them is
- * indistinguishable from a crash before their fsync (docs/internals/formats.md). A flip therefore only hits journal
- * batches that the watermark covers, or the part of a LevelDB log that already existed some time before the kill.
+ * Flips one bit of a node's durable data while the node is down. The newest writes are skipped, because losing them is
+ * indistinguishable from a crash before their fsync (docs/internals/formats.md). In the journal, a flip therefore only
+ * hits batches that the watermark file records as synced. In a LevelDB log, it only hits the part that already existed
+ * some time before the node was killed.
  */
 import { closeSync, existsSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 
@@ -15,7 +16,10 @@ import {
 } from '../../src/codec/index.js';
 import { pathsIn, sizeOf, storeDirectories, storeLogs } from './durable-notes.js';
 
-/** How many journal batches are candidates. Older batches have mostly been drained, and are never read again. */
+/**
+ * How many of the journal's newest batches are candidates. Older batches have mostly been moved into LevelDB, and
+ * aren't read again after that.
+ */
 const NEWEST_BATCHES = 32;
 
 /** A byte range in a file. */
@@ -51,8 +55,8 @@ function journalBatches(data: string): Flippable[] {
 }
 
 /**
- * Flips a bit in the journal, the state, a generation or a checkpoint. Returns a description of the flip, or null if
- * there is nothing to flip.
+ * Flips a bit in the journal, in one of the LevelDB databases, or in a checkpoint. Returns a description of the flip,
+ * or null if there is nothing to flip.
  */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
   const tables = storeDirectories(data).flatMap((directory) => pathsIn(directory, /\.ldb$/));

@@ -21,8 +21,8 @@ export interface ChaosNodeOptions {
   /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
   /**
-   * The name of the node's data directory. It is explicit because another node may still be running at the same
-   * position.
+   * The name of the node's data directory. It isn't derived from the position, because the node that this one replaces
+   * may still be running.
    */
   readonly directory: string;
 }

@@ -223,8 +223,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Runs kill -9 in the middle of an fsync and discards the data that wasn't durable. Without waiting for an fsync,
-   * there would rarely be any such data.
+   * Simulates a power cut: makes the node's fsyncs hang, runs kill -9, and discards data that wasn't durable. If the
+   * fsyncs didn't hang, there would rarely be any such data.
    */
   async cutPower(place: number, prng: Prng): Promise<void> {
     this.setFaults(place, { holdsSyncs: true });
@@ -251,8 +251,8 @@ export class ChaosCluster {
   }
 
   /**
-   * The cluster drains a node whose disk fails repeatedly. This method puts the node back in service, so that it has
-   * data for later faults to corrupt.
+   * Puts a node back in service if it is draining or drained, so that it has data for later faults to corrupt. The
+   * cluster drains a node whose disk fails repeatedly.
    */
   private async keep(place: number): Promise<void> {
     const id = this.ids[place - 1] ?? 0;
@@ -262,8 +262,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Whether each of a node's replicas is a voter and has all the entries that it acknowledged. A replica that isn't
-   * such a voter leaves its shard one replica short.
+   * Whether a node has all the replicas that the cluster expects there, and each is a voter and isn't suspect. Until
+   * then, some shard is one replica short.
    */
   private async isWhole(place: number): Promise<boolean> {
     const status = await this.askNode(this.node(place), 'status', {}, CALL_MS);
@@ -369,12 +369,14 @@ export class ChaosCluster {
     );
   }
 
-  /** Describes the nodes whose view of the cluster is still outdated after a while (chaos/verdict/check-zombies.ts). */
+  /**
+   * Describes the nodes whose view of the cluster is still outdated after `withinMs` (chaos/verdict/check-zombies.ts).
+   */
   zombies(withinMs: number): Promise<string[]> {
     return this.lastingProblems(findZombies, withinMs);
   }
 
-  /** Describes the locks and commit records of cross-shard transactions that remain after this time. */
+  /** Describes the locks and commit records of cross-shard transactions that remain after `withinMs`. */
   locks(withinMs: number): Promise<string[]> {
     return this.lastingProblems(findLocks, withinMs);
   }

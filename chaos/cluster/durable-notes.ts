@@ -55,7 +55,7 @@ export function pathsIn(directory: string, pattern: RegExp): string[] {
   }
 }
 
-/** The LevelDB databases of a node's log: its generations and its state. */
+/** The LevelDB databases of a node's log: those with entries (`entries-NNNNNN`) and the one with its state. */
 export function storeDirectories(data: string): string[] {
   return pathsIn(`${data}/log`, STORE_DIRECTORY);
 }
@@ -152,8 +152,8 @@ export class DurableNotes {
 }
 
 /**
- * Simulates a power cut after the process was killed. Each file keeps what was fsynced. For every other write, `tear`
- * returns how many of its bytes survive, from none to all. Returns how many bytes each file lost.
+ * Simulates a power cut after the process was killed. Each file keeps what was fsynced. For each write that wasn't,
+ * `tear` decides how many of its bytes survive, from none to all. Returns how many bytes each file lost.
  */
 export function cutPower(data: string, tear: (bytes: number) => number): Map<string, number> {
   const lost = new Map<string, number>();
@@ -164,7 +164,10 @@ export function cutPower(data: string, tear: (bytes: number) => number): Map<str
 
 type Loss = readonly [path: string, bytes: number];
 
-/** Each write is torn separately, so a later write may survive even though an earlier write is lost. */
+/**
+ * Reverts the in-place writes that aren't durable. `tear` is called for each write separately, so a later write may
+ * survive even though an earlier write is lost.
+ */
 function* undoOverwrites(data: string, tear: (bytes: number) => number): Generator<Loss> {
   for (const notePath of pathsIn(undoPath(data), /^\d+$/).reverse()) {
     const note = readFileSync(notePath);
@@ -180,7 +183,7 @@ function* undoOverwrites(data: string, tear: (bytes: number) => number): Generat
   }
 }
 
-/** A LevelDB log without a note was never fsynced. */
+/** Truncates the appended data that isn't durable. A LevelDB log without a note was never fsynced. */
 function* cutAppends(data: string, tear: (bytes: number) => number): Generator<Loss> {
   const durable = new Map(storeLogs(data).map((log) => [log, 0]));
   for (const line of readFileSync(notesPath(data), 'utf8').split('\n')) {

@@ -37,8 +37,8 @@ export function readEvictions(dataDirectories: readonly string[], beganNs: bigin
 }
 
 /**
- * Every replica records the same evictions, and records some again after a restart. Only the first record of each
- * counts.
+ * Returns the first record of each eviction. There are duplicates, because every replica records the same evictions,
+ * and records some again after a restart.
  */
 export function firstNotes(texts: readonly string[], beganNs: bigint): Eviction[] {
   const found = new Map<string, Eviction>();

@@ -25,7 +25,10 @@ function isWaitingHandOver(plan: PlanInfo): boolean {
   return !isEnded(plan) && plan.handOver?.phase === 'waiting';
 }
 
-/** Returns a request that moves whole ranges, or null if the current shards don't allow this kind of hand-over. */
+/**
+ * Returns a request for a hand-over that doesn't cut through any of `ranges`, or null if the current shards don't allow
+ * this kind of hand-over.
+ */
 export function chooseHandOver(
   kind: HandOverFault,
   allShards: readonly ShardSlots[],

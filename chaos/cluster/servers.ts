@@ -30,7 +30,8 @@ export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAcce
 }
 
 /**
- * Odd seeds use lease reads. Runs with a planted bug use `quorum` reads, because the broken rules apply to that mode.
+ * Odd seeds use `lease` reads. Even seeds use `quorum` reads, and so do runs with a planted bug, because the rules that
+ * those bugs break apply to that mode.
  */
 function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
   return bug === null && seed % 2 === 1 ? 'lease' : 'quorum';

@@ -60,9 +60,9 @@ export function checkHistory(
 }
 
 /**
- * A stale read must return a value that existed at some time between its call minus the staleness bound and its return.
- * The checker therefore treats it as a read that was called that much earlier. A node enforces the bound with its own
- * clock, which may drift by 0.1%.
+ * Returns the earliest time at which an operation may have taken effect. That is its call time, except for a stale
+ * read, which may return a value from up to its staleness bound before the call. The bound is widened slightly, because
+ * a node enforces it with its own clock, which may drift by 0.1%.
  */
 function earliestNs({ callNs, staleMs }: OpenOperation): number {
   return staleMs === undefined ? callNs : Math.max(0, callNs - Math.ceil(staleMs * 1.002e6));

@@ -43,7 +43,7 @@ export interface ExpiryBounds {
    * lifetime.
    */
   readonly earlyMs: number | ((fromMs: number, untilMs: number) => number);
-  /** How late a key may expire because of clock offsets or slowed log time. */
+  /** How late a key may expire, because clocks differ or the timestamps in its shard's log advance too slowly. */
   readonly lateMs: number;
 }
 
@@ -62,7 +62,8 @@ export function lifetime(o: HistoryLine, bounds: ExpiryBounds): Lifetime {
   const calledMs = o.call_ns / 1e6;
   const earlyMs = typeof early === 'number' ? early : early(calledMs, calledMs + o.ttl_ms);
   const earliestNs = o.call_ns + (o.ttl_ms - earlyMs) * 1e6;
-  // Log time may run 10% slower than real time while it is being slewed. The factor of 1.2 allows for that.
+  // The timestamps in a shard's log may advance 10% slower than real time while they are being corrected. The factor of
+  // 1.2 allows for that.
   const latestNs = o.return_ns === null ? Infinity : o.return_ns + (o.ttl_ms * 1.2 + bounds.lateMs) * 1e6;
   return { earliestNs, latestNs };
 }
@@ -107,7 +108,10 @@ function seen(state: KeyState, o: HistoryLine): KeyState | null {
   return present(state.value as string, state, o.version, o.version);
 }
 
-/** Expires the current value, no later than `untilNs`. Returns null if that is too early or there is no value. */
+/**
+ * Returns the state after the current value has expired. Returns null if there is no value, or if it can't have expired
+ * by `untilNs`.
+ */
 export function fade(state: KeyState, untilNs: number): KeyState | null {
   if (state.value === null || state.earliestNs === Infinity || state.earliestNs > untilNs) return null;
   return absent(state.floor);

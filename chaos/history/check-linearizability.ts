@@ -182,7 +182,10 @@ class KeySearch {
     }
   }
 
-  /** Whether the unknown operation that was placed last could equally be placed after this operation. */
+  /**
+   * Whether the most recently placed unknown operation wasn't needed before `op`, because omitting it or placing it
+   * after `op` explains just as much.
+   */
   private isIdle(at: Configuration, op: HistoryLine, open: readonly number[], next: KeyState): boolean {
     if (at.via === null) return false;
     const { from, kind } = at.via;
@@ -195,7 +198,7 @@ class KeySearch {
   private tryUnknown(at: Configuration, visit: (found: Configuration) => void): void {
     for (const { number: kind, line, left } of this.unknowns.all()) {
       if (usedOf(at.used, kind) >= left) continue;
-      // An unconditional write doesn't need the unknown operation that was placed last.
+      // An unconditional write can't depend on the unknown operation that was just placed, so don't place it next.
       if (at.via !== null && line.op === 'put') continue;
       for (const next of this.steps(at.state, line, at.open)) {
         if (coversState(at.state, next, this.nowNs) || this.facts.isTooLate(next, at.open)) continue;
@@ -206,8 +209,8 @@ class KeySearch {
   }
 
   /**
-   * Whether a counter has passed every number that a pending operation needs, so that the increment was useless. A
-   * successful `del` can use any number. Always false unless `onlyCounts` is set.
+   * Whether an increment with an unknown outcome is useless, because it takes the counter past every number that a
+   * pending operation needs. A successful `del` can use any number. Always false unless `onlyCounts` is set.
    */
   private countsTooFar({ value }: KeyState, open: readonly number[]): boolean {
     if (!this.facts.onlyCounts) return false;
@@ -225,8 +228,8 @@ class KeySearch {
   // Single steps.
 
   /**
-   * Returns the states that the operation can produce, starting from the current value and, if that may have expired,
-   * from a missing key.
+   * Returns the states that the operation can produce. It is applied to the current state and, if the value may have
+   * expired, to a missing key as well.
    */
   private steps(state: KeyState, op: HistoryLine, open: readonly number[]): KeyState[] {
     if (++this.stepCount > this.stepsMax) throw new OutOfSteps();

@@ -238,9 +238,9 @@ class ListAppendCheck {
       graph.add(beforeUnseen, writer, rw);
     }
 
-    // A reader that saw the whole list precedes the unseen writers, through the junction. If the reader is itself an
-    // unseen writer, the junction would make it depend on itself, so it gets direct edges instead. Two such readers
-    // form a cycle.
+    // A reader that saw the whole list precedes the writers of the unseen appends, through the junction `beforeUnseen`.
+    // If the reader is itself one of those writers, the junction would make it depend on itself, so it gets direct
+    // edges instead. Two such readers form a cycle.
     let firstReadingWriter = -1;
     for (const [reader, seen] of lengthsSeen) {
       if (seen > 0) graph.add(writers[seen - 1]!, reader, wr);
@@ -255,8 +255,8 @@ class ListAppendCheck {
   }
 
   /**
-   * Real time is modeled as a chain of junctions, one for each reply. A transaction follows the last reply before its
-   * call.
+   * Adds the real-time order as a chain of junctions (graph nodes that aren't transactions), one for each reply. A
+   * transaction follows the last reply before its call.
    */
   private addTimeDependencies(): void {
     const { graph, history } = this;

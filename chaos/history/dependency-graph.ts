@@ -6,7 +6,7 @@
  * dependency.
  */
 
-/** `why` is a function because only the few edges of a cycle are ever explained. */
+/** The reason for an edge. `why` is a function, so that text is only built for the few edges of a reported cycle. */
 export interface Dependency {
   readonly kind: 'ww' | 'wr' | 'rw' | 'real-time' | 'connection';
   readonly why: (from: number, to: number) => string;

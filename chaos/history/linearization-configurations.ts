@@ -1,7 +1,8 @@
 /**
- * A configuration is a point in the search: the key's state, the pending operations that aren't placed yet, and the
- * unknown operations that were used. Configuration A covers B if every continuation that can be explained from B can
- * also be explained from A. A frontier keeps only the configurations that no other configuration covers.
+ * A configuration is a point in the search for a linearization of one key's history (check-linearizability.ts). It
+ * consists of the key's state, the pending operations that aren't placed in the order yet, and the operations with
+ * unknown outcomes that were used. Configuration A covers B if every continuation that can be explained from B can also
+ * be explained from A. A frontier is a set of configurations, none of which covers another.
  */
 import type { KeyState } from './check-key-model.js';
 import { usesNoMore, type Used } from './linearization-unknowns.js';

@@ -24,7 +24,7 @@ export class KeyFacts {
   readonly observes: Uint8Array;
   /**
    * For each operation, 1 if it is a successful, unconditional write with no TTL, version or connection order. Once
-   * their values are junk, such writes are interchangeable, so they can be placed in the order of their returns.
+   * their values are junk, such writes are interchangeable, so the search can order them by return time.
    */
   readonly isPlain: Uint8Array;
   /** Whether the key is a counter. Its values can recur, so none of them is junk. */
@@ -35,9 +35,12 @@ export class KeyFacts {
    */
   readonly onlyCounts: boolean;
   readonly expires: boolean;
-  /** Each operation's cap. The operation can't be placed once the key's highest known version (`floor`) exceeds it. */
+  /**
+   * Each operation's cap. The operation can't take effect once the key's highest known version (`floor`) exceeds its
+   * cap.
+   */
   private readonly caps: Float64Array;
-  /** For each operation, the lowest cap among it and all later calls. */
+  /** For each operation, the lowest cap of that operation and all operations that were called later. */
   private readonly capsFrom: Float64Array;
   /** For each value, the number of successful reads and comparisons that still have to see it. */
   private readonly mentions = new Map<string, number>();
@@ -84,7 +87,7 @@ export class KeyFacts {
     return i < this.called;
   }
 
-  /** Called when operation `i` returns. By then, it is placed in every configuration. */
+  /** Called when operation `i` returns. By then, every candidate order in the search includes it. */
   onReturn(i: number): void {
     const value = valueMentioned(this.ops[i] as HistoryLine);
     if (value !== null) add(this.mentions, value, -1);

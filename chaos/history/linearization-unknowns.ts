@@ -1,10 +1,11 @@
 /**
- * A pool of operations with unknown outcomes. Each may be used at most once, at any time after its call. Operations
- * that have the same effect from now on form a kind, and only the number of uses per kind matters. Two kinds merge when
- * their difference stops mattering: their values have no readers left, their TTLs have elapsed, or both were called
- * before every remaining expiry deadline.
+ * A pool of operations with unknown outcomes, for the search in check-linearizability.ts. The search may use each
+ * operation at most once, at any time after its call. Operations that have the same effect from now on form a kind, and
+ * only the number of uses per kind matters. Two kinds merge when their difference stops mattering: their values have no
+ * readers left, their TTLs have elapsed, or both were called before every remaining expiry deadline.
  *
- * A configuration records its uses as a sparse list sorted by kind: [kind, count, kind, count, ...].
+ * Each candidate order ("configuration") records its uses as a sparse list sorted by kind: [kind, count, kind, count,
+ * ...].
  */
 import type { HistoryLine } from './history-record.js';
 import { lifetime, type ExpiryBounds } from './check-key-model.js';
@@ -26,7 +27,7 @@ export class UnknownKinds {
   private readonly kinds = new Map<number, Kind>();
   private readonly byEffect = new Map<string, Kind>();
   private nextNumber = 1;
-  /** Every operation that is placed from now on may take effect as late as this time. */
+  /** The search's current time. Any operation that the search uses from now on may take effect as late as this. */
   private nowNs = 0;
   private oldestLatestNs = Infinity;
 
@@ -80,7 +81,7 @@ export class UnknownKinds {
     return joined;
   }
 
-  /** Removes operations that every configuration has used from the pool. */
+  /** Shrinks the pool by `used`, which are the uses that all configurations have in common. */
   consume(used: Used): void {
     for (let i = 0; i < used.length; i += 2) {
       const kind = this.kinds.get(used[i] as number) as Kind;
@@ -98,7 +99,7 @@ export class UnknownKinds {
     return false;
   }
 
-  /** Two lines with the same description have the same effect from now on. */
+  /** Describes an operation's effect. Two operations with the same description are interchangeable from now on. */
   private describe(line: HistoryLine): string {
     const { op, expected, expected_version: wanted, version } = line;
     const value = line.value !== null && this.facts.isJunk(String(line.value)) ? JUNK : line.value;

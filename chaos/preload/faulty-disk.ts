@@ -111,7 +111,7 @@ export class FaultyDisk {
     Object.assign(fs, ours);
   }
 
-  /** Intercepts the batches of every store. */
+  /** Intercepts the write batches of every LevelDB database. */
   interceptStores(prototype: Level): void {
     const writeBatch = this.writeBatch.bind(this);
     const make = prototype._chainedBatch;
@@ -145,7 +145,10 @@ export class FaultyDisk {
     this.noteBatch(store, isSynced);
   }
 
-  /** A store has one batch in flight at a time (S1 in docs/internals/spec.md), and appends it to its newest log. */
+  /**
+   * Records the size of a LevelDB database's newest log after a batch. A database has one batch in flight at a time (S1
+   * in docs/internals/spec.md), and appends it to that log.
+   */
   private noteBatch(store: string, isSynced: boolean): void {
     const log = logsOfStore(store).at(-1);
     if (log === undefined) return;

@@ -1,6 +1,6 @@
 /**
  * Gives a server's outgoing connections their own source address, so that the harness's proxies can identify the caller
- * (links.ts).
+ * (chaos/cluster/links.ts).
  */
 import type net from 'node:net';
 

@@ -16,7 +16,10 @@ const CLIENTS = 8;
 /** Keys per client. Their values make checkpoints large enough for a kill to interrupt. */
 const KEYS = 250;
 const VALUE_BYTES = 4096;
-/** The maximum delay after a temporary file appears. A checkpoint takes a few tens of milliseconds. */
+/**
+ * The maximum delay between the appearance of a checkpoint's temporary file and the kill. A checkpoint takes a few tens
+ * of milliseconds.
+ */
 const DELAY_MS_MAX = 60;
 
 export interface KillTally {
@@ -29,8 +32,8 @@ export interface KillTally {
 }
 
 /**
- * One client's view of its keys: the last acknowledged number of each key, and the unacknowledged write that may also
- * have been applied.
+ * A client that writes increasing numbers to its own keys. It tracks each key's last acknowledged number, and the
+ * unacknowledged write that may also have been applied.
  */
 class Writer {
   private readonly acked = new Map<string, number>();

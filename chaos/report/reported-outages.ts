@@ -35,8 +35,8 @@ export interface Outage extends Span {
   readonly shard: number;
   readonly replicas: number;
   /**
-   * The number of replicas on nodes that had a fault at the same time during the outage. Writes are impossible once
-   * this reaches half of the replicas.
+   * The largest number of the shard's replicas whose nodes had a fault at the same time during the outage. Writes are
+   * impossible once this reaches half of the replicas.
    */
   readonly faulty: number;
 }

@@ -54,7 +54,7 @@ export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: 
 export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
   const seen = samples.filter(({ cluster }) => cluster !== null);
   const countBefore = (ms: number): number => seen.filter(({ atMs }) => atMs <= ms).length;
-  // A sample's response arrives at some time before the next sample starts.
+  // Go back one extra sample, because a sample may describe any moment until the next sample starts.
   const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
   const groups = new Set(around.flatMap(({ cluster }) => ownerOf(cluster?.shards ?? [], slot)?.id ?? []));
   for (const plan of around.flatMap(({ cluster }) => cluster?.plans ?? [])) {

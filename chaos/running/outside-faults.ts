@@ -11,7 +11,7 @@ import { isEnded } from '../report/run-events.js';
 import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';
 import type { RunningCluster } from './running-cluster.js';
 
-/** Faults within a group run one at a time, and the two groups run concurrently. */
+/** Two lists of faults. The faults in a list run one at a time, and the two lists run concurrently. */
 const GROUPS = [
   ['transfer', 'checkpoint', 'disconnect'],
   ['migrate', 'membership', 'split'],
@@ -82,7 +82,8 @@ export class OutsideFaults {
       const answer = await cluster.ask('checkpoint', { group, timeoutMs: CHECKPOINT_MS }, 2 * CHECKPOINT_MS);
       return answer === null ? cluster.lastFailure : 0;
     }
-    // Undoing a fault must not interfere with work that an administrator or a repair has started.
+    // The remaining faults have to be undone. Skip them while an administrator or a repair may be changing the cluster,
+    // because the undo could interfere.
     const members = seen.nodes.filter(({ state }) => state !== 'removed');
     if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
       return 'a plan was in progress, or a node was down';
@@ -134,7 +135,10 @@ export class OutsideFaults {
     return outcome;
   }
 
-  /** The split isn't forced, so the cluster won't separate keys that its users' transactions need in one shard. */
+  /**
+   * Splits a shard and merges it again. The split isn't forced, so the cluster rejects it if it would separate keys
+   * that its users' transactions need in one shard.
+   */
   private async splitAndMerge(shard: ShardSlots): Promise<number | string> {
     const { cluster, ranges, isOver } = this.stage;
     const group = shard.id;

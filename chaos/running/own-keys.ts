@@ -36,7 +36,8 @@ export class OwnKeys {
   }
 
   /**
-   * The result only has the methods that the clients use, so that no other method can reach a key outside the prefix.
+   * Wraps a client so that it adds the prefix to keys. The wrapper only has the methods that the chaos clients use, so
+   * that no other method can reach a key outside the prefix.
    */
   confineSdk(sdk: CacheClient): CacheClient {
     const methods = KEY_METHODS.map((name) => [

@@ -15,7 +15,7 @@ export function outagesWithQuorum({ outages }: Pick<RangeReport, 'outages'>): Ou
   return outages.filter(({ faulty, replicas }) => faulty * 2 < replicas);
 }
 
-/** The longest result of `outagesWithQuorum` that overlaps exactly one fault, or null if there is none. */
+/** The longest outage from `outagesWithQuorum` that overlaps exactly one fault, or null if there is none. */
 export function longestOfOneFault(
   ranges: readonly Pick<RangeReport, 'outages'>[],
   faults: readonly ReportedFault[],

@@ -1,9 +1,9 @@
 /**
- * Checks restored backups and points in time. Each is an atomic read of every key that takes effect while its command
- * takes the cut. A restored cluster must therefore pass a bank audit, and must fit into the `append` workload's history
- * as one more transaction (an effect without its cause would form a cycle). Every other key, present or missing, is
- * added as a read to that key's history, which must remain linearizable. Keys with a TTL are skipped, because they may
- * have expired before the restore.
+ * Checks restored backups and points in time. Each counts as one atomic read of every key, made while the backup
+ * command was taking the cut. A restored cluster must therefore pass the `bank` workload's audit, and must fit into the
+ * `append` workload's history as one more transaction. (A restored write without a write that it depends on would form
+ * a dependency cycle.) Every other key, present or missing, is added as a read to that key's history, which must remain
+ * linearizable. Keys with a TTL are skipped, because they may have expired before the restore.
  */
 import { checkHistory } from '../history/check-history.js';
 import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
@@ -109,7 +109,10 @@ function readAllOf(
   return { steps, status: 'ok', callNs, returnNs, label: name };
 }
 
-/** Uses negative client numbers, because the history's real clients have positive numbers. */
+/**
+ * Converts a restored key to a read in the history. Its client number is negative, so that it can't clash with a real
+ * client's.
+ */
 function readOf(key: string, { callNs, returnNs, values }: RestoredCut, number: number): RecordedOperation {
   const client = -1 - number;
   return {

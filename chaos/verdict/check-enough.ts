@@ -22,7 +22,10 @@ const DELIVERIES_MIN = 1;
 const TRANSACTIONS_MIN = 1 / 30;
 
 export interface WatchedCounts {
-  /** Near cache hits that relied on the watch. Null if the run has no near caches. */
+  /**
+   * The number of near cache hits on copies that were older than the staleness bound, and that a watch had kept valid.
+   * Null if the run has no near caches.
+   */
   readonly nearHits: number | null;
   /** The number of watch events, excluding `resync` events. */
   readonly events: number;

@@ -1,6 +1,6 @@
 /**
- * Checks near cache staleness. A read must not return a count that was replaced more than the staleness bound before
- * the read was called.
+ * Checks near cache staleness. Each key holds an increasing count. A read may return a count that has been replaced,
+ * but only if the read was called within the staleness bound of that replacement.
  */
 import { MAX_STALE_MS, type NearFindings } from '../clients/near-clients.js';
 import { firstFew, type Check } from './check.js';
@@ -13,7 +13,7 @@ export function checkNear({ writes, reads }: NearFindings): Check {
     replacedMs.set(key, times);
     while (returnMs !== null && times.length < count) times.push(returnMs);
   }
-  // A set that got no reply may take effect at any time, even after later sets.
+  // A `set` call that got no reply may take effect at any time, even after later ones.
   const inDoubt = new Set(
     writes.flatMap(({ key, count, way, returnMs }) =>
       returnMs === null && way === 'set' ? [`${key} ${count}`] : [],

@@ -1,8 +1,8 @@
 /**
  * Checks the `set` workload. Each member is a separate key that one client incremented once. At the end, every
- * acknowledged member must equal 1, no member may exceed 1, and no member may exist that was never added. A member with
- * an unknown outcome may exist, but a rejected member must not. If the cluster evicts keys, a member may be missing if
- * its eviction was recorded.
+ * acknowledged member must equal 1, no member may exceed 1, and every member that exists must have been added by a
+ * client. A member with an unknown outcome may exist, but a rejected member must not. If the cluster evicts keys, a
+ * member may be missing if its eviction was recorded.
  */
 import type { HistoryStatus } from '../history/history-record.js';
 import { firstFew, type Check } from './check.js';

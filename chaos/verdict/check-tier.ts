@@ -5,7 +5,10 @@
 import { sumOfMetric } from '../processes/parse-metrics.js';
 import type { Check } from './check.js';
 
-/** The rule for all keys. Each shard only has enough memory for a few keys. */
+/**
+ * The prefix rule that a run with a cold tier applies to all keys. It leaves each shard only enough memory for a few
+ * keys.
+ */
 export const TIER_RULE = 'max-memory=8kb max-disk=16gb';
 
 /** `pages` are the nodes' final metrics. Their counters start at each node's last restart. */

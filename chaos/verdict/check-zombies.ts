@@ -1,7 +1,8 @@
 /**
  * Checks for outdated state that remains a while after all faults are healed. No node may still act as leader of a
  * shard that another node leads, or keep a replica that was removed or whose shard was retired. The meta group's
- * replicas must also match. They are checked here because they hold no items for `shard verify` to compare.
+ * replicas must also agree with each other. That is checked here, because they hold no items for `shard verify` to
+ * compare.
  */
 import { META_GROUP } from '../../src/base/index.js';
 import type { NodeStatus } from '../../src/node/api.js';

@@ -25,7 +25,9 @@ import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
 import { checkWatch } from './check-watch.js';
 
-/** A check is omitted if its evidence couldn't be collected. The `course` check then fails and explains why. */
+/**
+ * Runs the checks. A check is omitted if its evidence couldn't be collected. `checkCourse` then fails and explains why.
+ */
 export function judge(run: Evidence): Check[] {
   const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
   const checks = [
@@ -146,7 +148,10 @@ export function checkPlans(plans: readonly PlanInfo[]): Check {
   };
 }
 
-/** A fault that failed partway has no end time, for example if a node didn't come back. */
+/**
+ * Checks that the run had no errors and that every fault ended. A fault has no end time if it failed partway, for
+ * example because a node didn't come back.
+ */
 export function checkCourse({ faults, errors }: Pick<Evidence, 'faults' | 'errors'>): Check {
   const endless = faults.filter(({ untilMs }) => untilMs === 0);
   return {

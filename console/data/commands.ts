@@ -54,10 +54,10 @@ function unescapeBytes(text: string): number[] {
 const ITEMS_SHOWN_MAX = 1000;
 const STRING_BYTES_SHOWN_MAX = 16 * 1024;
 const REPLY_CHARACTERS_SHOWN_MAX = 256 * 1024;
-/** The characters that each item's label and line break count toward `REPLY_CHARACTERS_SHOWN_MAX`. */
+/** How many characters are counted toward `REPLY_CHARACTERS_SHOWN_MAX` for each item's label and line break. */
 const ITEM_CHARACTERS = 16;
 
-/** The characters that a reply may still use. All of its nested collections share them. */
+/** How many more characters of a reply may be shown. The reply's nested collections all share this count. */
 interface Budget {
   characters: number;
 }

@@ -1,7 +1,7 @@
 /**
- * The single event stream (`/v1/live`) that updates all pages. It follows the data that the visible components use, and
- * reconnects when that set changes. Hidden tabs close the stream. Memory use is bounded, so a tab can stay open
- * indefinitely.
+ * The single event stream (`/v1/live`) that updates all pages. It subscribes to ("follows") the data that the visible
+ * components use, and reconnects when they need different data. Hidden tabs close the stream. Memory use is bounded, so
+ * a tab can stay open indefinitely.
  */
 import { useLayoutEffect } from 'preact/hooks';
 
@@ -43,7 +43,7 @@ export type NodeRates = Pick<Rates, 'requestsPerSecond' | 'hitRatio' | 'p99Ms' |
 
 export interface Sample extends Rates {
   readonly atMs: number;
-  /** The same sample for each node. Empty in large clusters. */
+  /** Each node's own rates at this time. Empty in large clusters. */
   readonly nodes: readonly (NodeRates & { readonly id: number })[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Shows the keys found so far as a tree, in which colons separate the levels. It only renders open folders, a page at a time, and
- * only fetches the type, size and TTL of rendered keys.
+ * Shows the keys found so far as a tree, in which colons separate the levels. It renders only open folders, a page at a
+ * time. Types, sizes and TTLs are fetched only for the rendered keys.
  */
 import type { VNode } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';

@@ -147,7 +147,10 @@ export function KeysPage(): VNode {
   );
 }
 
-/** Restarts the scan when `prefix` or `changes` changes. The returned function loads more keys. */
+/**
+ * Scans for keys, and starts over when `prefix` or the counter `changes` gets a new value. The returned function loads
+ * more keys.
+ */
 function useScan(prefix: string, changes: number): [Found, () => void] {
   const [found, setFound] = useState(NOTHING);
   const newest = useRef(0);

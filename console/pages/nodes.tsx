@@ -126,7 +126,7 @@ export function NodesPage(): VNode {
   );
 }
 
-/** A node's first label is its widest failure domain. */
+/** Groups the nodes by their first label, which is their widest failure domain. */
 function Zones({ rows }: { rows: readonly Row[] }): VNode {
   const zones = new Map<string, Row[]>();
   for (const row of rows) {

@@ -14,7 +14,9 @@ import { linkTo } from '../data/place.js';
 import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
 import { Charts } from './overview-charts.js';
 
-/** The doctor reads all metrics of every node, so in larger clusters it only runs on request. */
+/**
+ * The checks of `quorate doctor` read all metrics of every node, so with more nodes than this they only run on request.
+ */
 const DOCTOR_NODES_MAX = 50;
 const PROBLEMS_SHOWN_MAX = 4;
 

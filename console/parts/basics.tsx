@@ -129,7 +129,7 @@ export function Choice<T extends string>({
   );
 }
 
-/** Renders the data of a followed request, with a notice if the data is stale or incomplete. */
+/** Renders data from `useFollowed`, with a notice if the data is stale or incomplete. */
 export function Loaded<T extends object>({
   from: { data, error },
   children,

@@ -168,7 +168,9 @@ export class AccessControl {
     }
   }
 
-  /** Must be called a few times per second. */
+  /**
+   * Revokes logins whose tokens have expired, and does other periodic cleanup. Must be called a few times per second.
+   */
   poll(nowMs: MonoMs): void {
     this.queue.forgetIdle(nowMs);
     this.audit.poll(nowMs);
@@ -191,8 +193,8 @@ export class AccessControl {
   }
 
   /**
-   * Calls `done` synchronously if the credentials are already known to be correct. Every login needs a matching
-   * `logOut`.
+   * Logs in a client with a password or a token. Calls `done` synchronously if the credentials are already known to be
+   * correct. Every login needs a matching `logOut`.
    */
   logIn(client: Client, { user, secret }: Credentials, done: LoginDone): void {
     const digest = this.passwords.sha256(secret);
@@ -278,7 +280,10 @@ export class AccessControl {
     return { code: 'QUOTA_EXCEEDED', message };
   }
 
-  /** Takes as long for an unknown user as for a known one, so that timing doesn't reveal user names. */
+  /**
+   * Checks a password. It takes as long for an unknown user as for a known one, so that timing doesn't reveal user
+   * names.
+   */
   private checkPassword(
     client: Client,
     user: string,

@@ -17,7 +17,8 @@ export class RecentDeletions {
   private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
   private readonly isForAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
   private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
-  // These arrays hold strings that already exist. Holding the login instead would keep its whole connection in memory.
+  // These arrays refer to existing strings, so filling them allocates nothing. Storing the `Login` instead would keep
+  // its whole connection in memory.
   private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
   private readonly users = this.commands.slice();
   private readonly addresses = this.commands.slice();

@@ -68,7 +68,10 @@ export function firstTable(password: string, deps: ChangeDeps, done: Done): void
   );
 }
 
-/** An error about a single rule has the details `rule` and `problem`. `done` may be called synchronously. */
+/**
+ * Passes the changed table or an error to `done`, possibly synchronously. If a single rule is invalid, the error's
+ * details have the fields `rule` and `problem`.
+ */
 export function changeTable(table: UserTable, change: UserChange, deps: ChangeDeps, done: Done): void {
   const known = usersOf(table).find(({ name }) => name === change.name) ?? blankUser(change.name);
   const user = { ...known, salt: known.salt || toHex(deps.entropy.bytes(SALT_BYTES)) };

@@ -35,7 +35,7 @@ export class RuleError extends Error {
 /** Whether Redis has such a command, `command|subcommand` or `@category`. */
 export type IsRedisName = (name: string) => boolean;
 
-/** Returns the rules with one more word applied. Throws `RuleError`. */
+/** Returns the rules after applying one `ACL SETUSER` argument, `word`. Throws `RuleError`. */
 export function withRule(
   rules: readonly string[],
   word: string,
@@ -139,7 +139,7 @@ export function joinSelectors(words: readonly string[]): string[] {
   return joined;
 }
 
-/** Returns the user with one more word applied. Throws `RuleError`. */
+/** Returns the user after applying one `ACL SETUSER` argument, `word`. Throws `RuleError`. */
 export function withUserRule(user: User, word: string, context: RuleContext): User {
   if (word.toLowerCase() === 'reset') return { ...blankUser(user.name), salt: user.salt, cost: user.cost };
   return { ...user, ...(KEYWORDS.get(word.toLowerCase()) ?? changeBy(user, word, context)) };

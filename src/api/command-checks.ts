@@ -1,6 +1,6 @@
 /**
- * The steps that run before a command, whether it comes from a Redis client or from the generic call of gRPC and HTTP:
- * size and shard checks, error texts, and recording who ran the command.
+ * The steps that run before a command: size and shard checks, error texts, and recording who ran the command. They are
+ * shared by RESP and by the generic call, which lets gRPC and HTTP clients run Redis commands.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
 import { decodeUtf8, PlacementHint, SLOT_COUNT, type MonoMs, type Slot } from '../base/index.js';

@@ -84,8 +84,8 @@ export function hashBytes(source: Uint8Array, start = 0, end = source.length): n
 }
 
 /**
- * When the buffer grows for a field of at least this size, it gets this much extra space instead of doubling. The
- * fields that follow are assumed to be small.
+ * When a `ByteWriter` needs more than double its capacity for a field of at least this size, it grows to fit the field
+ * plus this much extra space. The fields that follow are assumed to be small.
  */
 const LARGE_FIELD_BYTES = 256 * 1024;
 
@@ -107,7 +107,7 @@ export class ByteWriter {
     const needed = this.length + count;
     if (needed <= this.buffer.length) return;
     let capacity = this.buffer.length * 2;
-    // Don't double the buffer for one large field. New memory is zero-filled, so that would take twice as long.
+    // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
     if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;
     const grown = new Uint8Array(capacity);

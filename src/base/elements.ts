@@ -29,7 +29,10 @@ export interface PiecePosition {
   readonly isLast: boolean;
 }
 
-/** Whether a write's value is a piece of a collection (`piece_kinds` in proto/quorate/v1/cache.proto). */
+/**
+ * Whether a write's value is the last piece of a collection, an earlier piece, or not a piece at all (`piece_kinds` in
+ * proto/quorate/v1/cache.proto).
+ */
 export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
 /**
  * While a collection is copied, its pieces are collected under a staging key. Writing a piece returns this value if

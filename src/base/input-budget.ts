@@ -162,8 +162,8 @@ export class InputBudget {
       if (before >= 0 && sender.receivedBytes - before < SENDER_BYTES_MIN) slow.push(sender);
     }
     for (const sender of slow) {
-      // Older senders may be just as slow. Prioritize the newest one, or a well-behaved client would have to wait for
-      // all of them.
+      // Give priority to the newest waiting sender. The older ones may be just as slow, and a well-behaved client would
+      // have to wait for all of them.
       if (this.prioritized === sender) this.prioritized = this.newestWaiting();
       this.release(sender);
       sender.refuseInput();

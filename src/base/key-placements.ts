@@ -115,7 +115,7 @@ export class KeyPlacements {
     return this.list.find((each) => areSameKeys(each, keys));
   }
 
-  /** If the keys are given by a prefix, returns the shorter placed prefix that covers them, if any. */
+  /** Returns the placement of a shorter prefix that covers `prefix`, if there is one. */
   findWider({ prefix }: PlacedKeys): KeyPlacement | undefined {
     return this.ofPrefixes.find((each) => prefix !== each.prefix && prefix.startsWith(each.prefix));
   }
@@ -203,12 +203,12 @@ export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly 
   sidekiq: { title: 'Sidekiq', database: 0, prefix: '' },
 };
 
-/** The SDK keeps keys with this prefix in specific shards. */
+/** The SDK uses this prefix for keys that have to be in specific shards, so it can't be placed. */
 const SDK_PREFIX = 'quorate:';
 
 /**
- * Returns why the keys can't be placed, or null if they can. A prefix's characters are validated separately, as for a
- * rule.
+ * Returns why the keys can't be placed, or null if they can. This doesn't check a prefix's characters, which are
+ * validated separately in the same way as for a prefix rule.
  */
 export function placementProblem({ database, prefix }: PlacedKeys): string | null {
   if (database !== undefined) {
@@ -223,11 +223,11 @@ export function placementProblem({ database, prefix }: PlacedKeys): string | nul
   return null;
 }
 
-/** The longest prefix that a hint suggests. */
+/** The longest prefix that a `PlacementHint` suggests. */
 const HINT_BYTES_MAX = 48;
 /** Only this many keys are considered for a hint. */
 const HINT_KEYS_MAX = 1024;
-/** Matches a key's first segment, if it needs no quoting in a shell. */
+/** Matches a key's first segment (up to and including the first colon), if it needs no quoting in a shell. */
 const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 
 /**

@@ -92,7 +92,10 @@ export function segmentOf(prefix: string): string {
   return prefix.slice(0, prefix.indexOf(':') + 1);
 }
 
-/** Returns the link to report first. A whole database is preferred, because placing it also places its prefixes. */
+/**
+ * Returns the link to report first. It prefers a link for a whole database, because placing that database also keeps
+ * the keys of each of its prefixes together.
+ */
 export function widestLink(links: readonly LinkedKeys[]): LinkedKeys | undefined {
   return links.find(({ prefix }) => prefix === '') ?? links[0];
 }

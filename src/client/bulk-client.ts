@@ -64,7 +64,7 @@ const PIECEWISE_READS_MAX = 8;
  */
 const STAGING_TTL_MS = 600_000;
 
-/** No collection has an element with this index. */
+/** An index that is past the end of every collection. */
 const BEYOND_ELEMENTS = 2 ** 32 - 1;
 
 type TransactionFields = Parameters<typeof TRANSACTION_COMPARISONS.encode>[0];
@@ -227,7 +227,7 @@ export class BulkClient {
     return sizes;
   }
 
-  /** Whether this writer is building a collection under the key. */
+  /** Whether `key` is a staging key in which this writer is assembling a collection. */
   isStaging(key: Uint8Array, writer: number): boolean {
     return [...this.staged.values()].some((each) => each.writer === writer && equalBytes(each.key, key));
   }
@@ -291,7 +291,7 @@ export class BulkClient {
    *
    * A value that is too large for one response is read in several requests, which must all see the same version. If
    * that fails in every attempt, the key is skipped and passed to `onChanging`. This happens to a string that keeps
-   * changing, and to a collection whose version the leader doesn't retain for long enough.
+   * changing, and to a collection if the leader discards the version being read before the read finishes.
    */
   async *readInShard(
     database: number,
@@ -601,7 +601,10 @@ export class BulkClient {
     await this.apply(key, { database, writer, renameFrom: staging }, steps);
   }
 
-  /** Rejects unless every step succeeded. Returns the first step's number, or null if the response has no results. */
+  /**
+   * Runs the steps as one transaction, and rejects unless all of them succeed. Returns the `number` field of the first
+   * result, or null if the response has no results.
+   */
   private apply(
     key: Uint8Array,
     fields: TransactionFields,
@@ -741,8 +744,8 @@ function* batchesOf(states: readonly KeyState[]): Generator<readonly KeyState[]>
 const CLOCK_TOLERANCE_MS = 1000;
 
 /**
- * Returns how far ahead a remote clock is, for converting expiry times. The clock read `remoteMs` at some point between
- * the local times `beforeMs` and `afterMs`. Returns `assumedMs` unless the measurement contradicts it.
+ * Returns how far ahead a remote clock is, for converting expiry times. The remote clock showed `remoteMs` at some
+ * point between the local times `beforeMs` and `afterMs`. Returns `assumedMs` unless the measurement contradicts it.
  */
 export function clockOffsetOf(remoteMs: number, beforeMs: number, afterMs: number, assumedMs = 0): number {
   const localMs = remoteMs - assumedMs;

@@ -162,8 +162,9 @@ export interface CacheClient extends KeyClient {
   /** Counts a request against a limit that all processes share. */
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult>;
   /**
-   * Runs `work` once for this key, and returns its result to every caller. If `work` throws or its process crashes, the
-   * next caller runs it again. Rejects with OUTCOME_UNKNOWN if `work` ran but its result couldn't be stored.
+   * Runs `work` once for this key, and returns its result to every caller. If `work` throws, or the process running it
+   * crashes, the next caller runs it again. Rejects with OUTCOME_UNKNOWN if `work` ran but its result couldn't be
+   * stored.
    */
   idempotent<T>(
     key: Key,

@@ -13,7 +13,7 @@ import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-cod
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
-/** How often a key is read at most, if it keeps changing during the inspection. */
+/** The maximum number of times to read a key that keeps changing during the inspection. */
 const READS_MAX = 4;
 
 export interface InspectedKey {
@@ -150,7 +150,7 @@ async function readHistory(cache: CacheClient, key: Key): Promise<History> {
   const endIfDone = (): void => {
     if (isReady && watch.pendingCount === 0) watch.close();
   };
-  // The loop runs while `ready` waits, because a key may have more changes than the watch can buffer.
+  // Consume events while waiting for `watch.ready()`, because a key may have more changes than the watch can buffer.
   const take = async (): Promise<void> => {
     for await (const event of watch) {
       history = historyAfter(history, event);

@@ -106,7 +106,7 @@ export function isPlainObject(value: unknown): value is Readonly<Record<string, 
   return prototype === null || prototype === Object.prototype || isForeignPlain(prototype);
 }
 
-/** Whether it is the `Object.prototype` of another realm, such as a test runner's context. */
+/** Whether `prototype` is the `Object.prototype` of another JavaScript realm, such as a test runner's context. */
 function isForeignPlain(prototype: unknown): boolean {
   return (
     typeof prototype === 'object' &&
@@ -116,7 +116,10 @@ function isForeignPlain(prototype: unknown): boolean {
   );
 }
 
-/** Bytes are copied, because a view would keep the whole message in memory. */
+/**
+ * Decodes a value in the given form. The `bytes` form returns a copy, because a view would keep the whole response
+ * message in memory.
+ */
 export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
   return (form === 'bytes' ? copyBytes : form === 'string' ? decodeString : decodeJson)(
     bytes,

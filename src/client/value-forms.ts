@@ -40,7 +40,10 @@ export function readForm(given: unknown): ValueForm | undefined {
   return given === undefined ? undefined : readChoice('as', given, FORMS);
 }
 
-/** Returns the stored form of a value. A string stands for its UTF-8 bytes. Throws INVALID_ARGUMENT. */
+/**
+ * Returns the stored form of a value. If the result is a string, its UTF-8 bytes are what is stored. Throws
+ * INVALID_ARGUMENT.
+ */
 export function toStored(
   formats: ValueFormats,
   value: unknown,

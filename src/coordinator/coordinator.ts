@@ -145,7 +145,7 @@ export class Coordinator {
     const seen = [
       state.mapVersion,
       open,
-      // An aborted move frees its shard for another plan, even though its own plan continues.
+      // Count the moves too, because an aborted move frees its shard for another plan while its own plan is still open.
       openMoves(state).size,
       state.nextPlanId,
       this.nodeStates,

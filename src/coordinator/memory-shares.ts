@@ -1,6 +1,7 @@
 /**
- * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). Pure: it takes the meta group's state
- * and the reports from nodes and leaders, and returns the shares that can be written now.
+ * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). A shard's share is written to the meta
+ * group, and then becomes the shard's budget. Pure: it takes the meta group's state and the reports from nodes and
+ * leaders, and returns the shares that can be written now.
  *
  * Invariants, on every node that has a limit:
  *   - Count each replica as the largest of its written share, its current budget and its memory in use. The sum over
@@ -8,7 +9,8 @@
  *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
  *     other shares shrink first.
  *
- * During a hand-over, the targets' nodes also free memory for the second copy (docs/decisions/0115-changing-shards.md).
+ * During a hand-over, the targets' nodes also free memory for the second copy of the moving keys
+ * (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
@@ -21,17 +23,18 @@ const OVERHEAD_RATIO = 1 / 8;
 /** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
 const FLOOR_ITEMS = 64;
-/** The most memory that a shard's table can use with small items. */
+/** The most memory that a shard's in-memory hash table can use when its items are small. */
 const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /** This fraction of a limit is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
 /**
- * When memory is divided by usage, a shard whose budget is full counts with this multiple of its usage, so it can grow.
+ * When memory is divided by usage, the usage of a shard with a full budget is multiplied by this factor, so that the
+ * shard can grow.
  */
 const WANT_RATIO = 1.25;
 /**
- * Placed job queues get this multiple of their usage before other shards get anything, because they can't evict to free
- * memory.
+ * Job queues that have a placement get this multiple of their usage before other shards get anything, because queues
+ * can't evict keys to free memory.
  */
 const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
@@ -44,12 +47,12 @@ const MOVE_RATIO = 0.1;
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
 /**
- * During a hand-over, shards that are waiting for memory first take what has already been released. Small reductions of
- * other shares are written only if the node is short by more than this fraction of the memory that they are waiting
- * for.
+ * The shortfall that a node tolerates during a hand-over, as a fraction of the memory that its shards are waiting for.
+ * Up to this shortfall, those shards just take memory that is already free. Beyond it, even small reductions of other
+ * shares are written.
  */
 const LACKING_RATIO = 1 / 8;
-/** A copy leaves this fraction of its target's budget for the target's clients. */
+/** A hand-over's copy leaves this fraction of the target shard's budget free for that shard's clients. */
 const UNCOPIED_RATIO = 1 / 32;
 /** A copy can start once its target has this fraction of its final share. */
 const GRANTED_RATIO = 7 / 8;
@@ -311,8 +314,8 @@ function sumOf(numbers: readonly number[]): number {
 }
 
 /**
- * Divides `total` in proportion to `wants`. If that gives a shard less than its claim, the claim is served first, as
- * far as `total` allows.
+ * Divides `total` in proportion to `wants`. A shard that would get less than its minimum in `claims` gets that minimum
+ * first, as far as `total` allows.
  */
 function divideByUse(total: number, wants: readonly number[], claims: readonly number[]): number[] {
   const wantedSum = sumOf(wants);

@@ -213,7 +213,7 @@ export class CommandRouter {
     if (!table.isOldestOfSink(row)) this.onMayHaveRun(row);
   }
 
-  /** The command ran or may have run, so its connection's earlier commands must no longer run. */
+  /** Records that the command ran or may have run. Its connection's earlier commands must then no longer run. */
   onMayHaveRun(row: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(row)).onMayHaveRun(table.sinkOf(row), table.sequenceOf(row));
@@ -579,8 +579,8 @@ export class ShardRoute {
     // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
     // faster.
     if (this.isResolving && target === this.target) return 'wait';
-    // The target is the same node, but the path has changed. It will still respond to the commands on the old path, and
-    // commands on the new path must not overtake them.
+    // If only the path (direct or relayed) has changed, keep waiting. The target will still respond to the commands on
+    // the old path, and commands on the new path must not overtake them.
     const isOnlyPathNew = target === this.target && via !== this.via;
     return isOnlyPathNew || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }

@@ -115,7 +115,8 @@ export interface Parsed {
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
-  // The front end also sent this command to other shards, so only the front end can work out what remains to be done.
+  // Don't divide a command on all keys, such as DBSIZE. The front end also sent it to other shards, so only the front
+  // end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
   if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.sink.divides !== undefined)
@@ -313,7 +314,10 @@ export function divideTransaction(
   };
 }
 
-/** For `givenSlot`, see `Origin.slots`. */
+/**
+ * Divides one command of a transaction. `givenSlot` is the slot in which it runs if it has no keys (see
+ * `Origin.slots`).
+ */
 function divideNested(
   parsed: Parsed,
   givenSlot: Slot | undefined,

@@ -16,9 +16,9 @@ export interface ShardRange {
 }
 
 /**
- * Marks a write whose caller waits for its outcome, however long an outage lasts. The deadline only limits until when
- * the write may be sent. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node
- * stops or its session expires first.
+ * Marks a write whose caller waits for its outcome, however long an outage lasts. After its deadline, the write is no
+ * longer sent, but the wait continues. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only
+ * if the node stops or its session expires first.
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 

@@ -96,12 +96,12 @@ export interface GatewayDeps {
   readonly relays: Relays;
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
-  /** Returns what a shard should own according to that map. */
+  /** Returns what a shard should own according to `map`. */
   readonly ownershipOf: (shard: GroupId) => Ownership;
   readonly metrics: GatewayMetrics;
   /**
-   * Random for every start, so that a response to this node's previous process isn't mistaken for a response to this
-   * one.
+   * The starting point for the forwarder's batch numbers. It is random for every start, so that a response to this
+   * node's previous process isn't mistaken for a response to this one.
    */
   readonly firstBatch: number;
   /** Random for every start. See `TransactionId.driver`. */

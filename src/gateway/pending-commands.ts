@@ -78,8 +78,8 @@ export class ShardView {
    */
   tag = 0;
   /**
-   * A counter value that orders the views by when they were confirmed to be open. A view is open if its shard is
-   * unsealed and agrees with the map. `NEVER` until then.
+   * When this view was confirmed to be open, as a counter value that all views share, or `NEVER` if it hasn't been yet.
+   * A view is open if its shard is unsealed and agrees with the map.
    */
   openedAt = NEVER;
   /** What the shard is about to own, if it is sealed. */
@@ -609,8 +609,8 @@ export class PendingCounts {
    */
   lane = 0;
   /**
-   * Each bucket's counts of reads and ordered commands. Allocated with the first command, so that idle connections are
-   * cheap.
+   * The counters of reads and ordered commands that the shards share. Allocated with the first command, so that idle
+   * connections are cheap.
    */
   private counters: Uint32Array | null = null;
 

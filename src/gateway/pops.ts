@@ -25,7 +25,10 @@ import {
   type ResultSink,
 } from './pending-commands.js';
 
-/** The longest time that a put-back waits for its connection's later pops, whose elements have to be put back first. */
+/**
+ * The longest time that undoing a pop waits for the same connection's later pops, whose elements have to be put back
+ * first.
+ */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
 /** The approximate size limit of a `putBack` command that contains several pops. */
@@ -74,7 +77,7 @@ class TakenPop implements Pop {
 }
 
 export class Pops {
-  /** Takes over the pops whose callers have stopped waiting, and puts back whatever they return. */
+  /** The sink for pops whose callers have stopped waiting. It puts back any elements that those pops took. */
   readonly abandoned: ResultSink = {
     unanswered: new PendingCounts(),
     settlesPops: true,

@@ -7,11 +7,11 @@
  *      \--response lost--> in doubt --`resolve` returns the stored reply--> done
  *                                  \--`resolve` returns `notApplied`--> rejected
  *
- * A write in doubt is never resent, so it can't be applied after a later write. After a failover, the route only has to
- * resend a list of rejected commands in their original order.
+ * A write is never resent while it is in doubt, so it can't be applied after a later write. After a failover, the route
+ * only has to resend a list of rejected commands in their original order.
  *
- * Every forwarded write uses a session. If this node leads the shard, the replica's own log shows the outcome, so only
- * writes that must not lose their replies, such as pops, use a session.
+ * A forwarded write normally uses a session. If this node leads the shard, the replica's own log shows the outcome, so
+ * only writes that must not lose their replies, such as pops, use a session.
  */
 import {
   ByteReader,
@@ -159,7 +159,7 @@ export class SessionWrites {
     } else if (this.mayRepeat(row)) {
       const command = table.commandOf(row) as Uint8Array;
       this.leaveSession(row);
-      // If the shard was full, avoid it briefly.
+      // If the shard had no room for the session or the reply, wait briefly before resending.
       router().sendAgain(row, error === KvError.notApplied ? null : 0, command, 0, command.length);
     } else answers.failUnsent(row);
     return true;

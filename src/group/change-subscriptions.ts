@@ -2,9 +2,9 @@
  * Manages the in-process readers of a replica's change feed. A reader reads events starting at a position, and is
  * notified when more are available.
  *
- * Invariants: when a reply leaves a reader waiting for more events, the reader gets at most one notification until it
- * reads again. Notifications happen during the host's turn, but never while an entry is being applied. No reader sees a
- * state that a snapshot is about to replace.
+ * Invariants: a reader that is waiting for more events is notified at most once between two reads. Notifications happen
+ * during the host's turn, but never while an entry is being applied. No reader sees a state that a snapshot is about to
+ * replace.
  */
 import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
 import type { ChangeFeed, FeedAnswer, FeedPosition, Item } from '../kv/index.js';
@@ -27,8 +27,9 @@ export interface FeedState {
 
 export interface FeedReader {
   /**
-   * Appends the events after `from` to `out`, up to `bytesMax` but at least one. Use `FeedEvents` to decode them. If
-   * the reply is `end`, `ahead` or `unavailable`, the reader is notified (`onMore`) when it is worth reading again.
+   * Appends the events after `from` to `out`, up to `bytesMax` bytes but at least one event. Use `FeedEvents` to decode
+   * them. If the reply is `end`, `ahead` or `unavailable`, the reader is notified (`onMore`) when it is worth reading
+   * again.
    */
   read(from: FeedPosition, bytesMax: number, out: ByteWriter): FeedReply;
   /**
@@ -55,9 +56,9 @@ export interface FeedReplica {
 const READERS_MAX = 64;
 
 class Reader implements FeedReader {
-  /** The reader is waiting for an event after this version. Infinity if it isn't. */
+  /** The reader is waiting for an event after this feed version. Infinity if it isn't waiting for an event. */
   pastVersion = Infinity;
-  /** The reader is waiting for this entry to be applied. Infinity if it isn't. */
+  /** The reader is waiting for the entry at this index to be applied. Infinity if it isn't waiting for an entry. */
   fromIndex: LogIndex = Infinity;
   /** Whether the reader must be notified when its last reply becomes outdated. */
   waits = false;
@@ -106,8 +107,8 @@ export class ChangeSubscriptions {
   ) {}
 
   /**
-   * The number of changes that the feed retains, and whether they are the complete history of its keys. Null if the
-   * group has no feed.
+   * The number of changes that the feed retains, and whether they are the complete history of the shard's keys. Null if
+   * the group has no feed.
    */
   get kept(): { readonly count: number; readonly isAll: boolean } | null {
     const { feed } = this;

@@ -51,8 +51,8 @@ export class EntryApplier implements EntryResults {
   /** Callbacks to run when the paused entry finishes. */
   private waiting: (() => void)[] = [];
   /**
-   * The id of the newest read batch that had to wait for the last long-running entry. Reset to 0 once that batch has
-   * run.
+   * Read batches up to this id had to wait for the last long-running entry, so they run before the next entry. 0 if
+   * there are no such batches left.
    */
   private overdueReads = 0;
   private stopped = false;
@@ -107,9 +107,9 @@ export class EntryApplier implements EntryResults {
   }
 
   /**
-   * Applies entries and serves reads until `untilMonoMs`, but always at least one of each. Returns true if there is
-   * more work for the next turn. Throws `MachineFailure` if the state machine throws. In that case the entry wasn't
-   * applied, and no later entry may be applied.
+   * Applies entries and serves reads until `untilMonoMs`, but handles at least one entry and one read batch if they are
+   * ready. Returns true if there is more work for the next turn. Throws `MachineFailure` if the state machine throws.
+   * In that case the entry wasn't applied, and no later entry may be applied.
    */
   run(untilMonoMs: MonoMs): boolean {
     const { replica } = this;
@@ -299,8 +299,8 @@ export class Membership {
   /** The previous configuration. Messages to and from its members may still be in flight. */
   private previous: Configuration | null = null;
   /**
-   * Maps replicas that are in neither the active nor the previous configuration to the nodes that their messages came
-   * from.
+   * The nodes of replicas that are in neither the active nor the previous configuration. Each is the node that the
+   * replica's messages came from.
    */
   private readonly otherHomes = new Map<ReplicaId, NodeId>();
 

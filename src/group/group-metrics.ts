@@ -4,8 +4,8 @@ import { SNAPSHOTS_FAILED_HELP } from '../storage/index.js';
 import { ReadIndexSource } from './commands.js';
 
 /**
- * The metric label for each source. A stale read that had to query the leader is as fresh as a `follower` read, so it
- * gets that label.
+ * The metric label for each source of a read index. A stale read that had to query the leader is as fresh as a
+ * `follower` read, so it gets that label.
  */
 const KINDS: Readonly<Record<ReadIndexSource, string>> = {
   [ReadIndexSource.quorum]: 'quorum',

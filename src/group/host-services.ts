@@ -23,7 +23,7 @@ export interface HostServices {
   readonly fatal: Fatal;
   /**
    * True if the process is about to exit. A state machine that can't read its cold tier calls `fatal` and then throws.
-   * This flag shows that such an exception isn't a bug in the state machine.
+   * The replica uses this flag to tell such an exception from a bug in the state machine.
    */
   readonly isExiting?: boolean;
   /**
@@ -35,7 +35,7 @@ export interface HostServices {
   readonly clockOffsets: { clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs };
   /** Adds a message to the frame that is sent to the recipient's node in this turn. */
   send(group: GroupId, message: Message): void;
-  /** Calls `run` once everything that is currently in the open write batch is durable. */
+  /** Calls `run` once everything that is currently in the node's next log write is durable. */
   whenDurable(run: () => void): void;
   /** Returns the node that hosts a replica, or 0 if it is unknown. */
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
@@ -61,9 +61,9 @@ export interface HostServices {
 const LARGE_BYTES = 8 * 1024 * 1024;
 
 /**
- * Limits the memory used by a node's paused requests. Each shard can have one paused request, and each request has its
- * own allocation limit. Among the requests that have already allocated `LARGE_BYTES` or more, only one may continue,
- * and the rest wait for it to finish.
+ * Limits the memory used by a node's paused requests, which are long-running requests that continue in a later turn.
+ * Each shard can have one paused request, and each request has its own allocation limit. Among the requests that have
+ * already allocated `LARGE_BYTES` or more, only one may continue, and the rest wait for it to finish.
  */
 export class LargeRequestSlot {
   private holder: Machine | null = null;

@@ -7,8 +7,8 @@
  * and a `prepare` is the driver's request to lock the transaction's keys in one shard.
  *
  * Invariants:
- * - A lane's commands leave the queue in order. If a command's conflicts are only known when it runs, as with a script,
- *   the command is answered before the lane's next command leaves.
+ * - A lane's commands leave the queue in order. Some commands, such as scripts, may use keys that they don't declare.
+ *   Such a command is answered before the lane's next command leaves.
  * - A `prepare` counts as a lock as soon as it leaves the queue. Earlier reads are answered before it is applied.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
  *   transaction (see `STUCK_AFTER_MS`).
@@ -43,8 +43,8 @@ export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
- * Once this many commands are queued in a lane, a script that joins them makes new `prepare` requests wait. Once the
- * existing locks are released, the lane's commands can leave together instead of one at a time.
+ * A script that is queued behind this many commands in its lane makes new `prepare` requests wait. Once the existing
+ * locks are released, the lane's commands can leave the queue together instead of one at a time.
  */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
@@ -138,7 +138,10 @@ export class LockQueue {
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
   private readonly stuck = new LockTable();
-  /** The value of `releaseCount` when the waiting commands were last checked. Null forces another check. */
+  /**
+   * The shard's count of lock releases (`transactions.releaseCount`) when the waiting commands were last checked. Null
+   * forces another check.
+   */
   private checkedAt: number | null = null;
   /** Until this entry is applied, entries from earlier leaders may lock keys that the state doesn't show as locked. */
   private settledIndex = 0;
@@ -179,7 +182,9 @@ export class LockQueue {
     this.checkedAt = null;
   }
 
-  /** Takes over a command. Returns false if the queue doesn't need to handle it, and the caller must submit it. */
+  /**
+   * Returns true if the queue has taken responsibility for the command. Otherwise the caller must submit the command.
+   */
   take(
     bytes: Uint8Array,
     start: number,

@@ -4,8 +4,8 @@
  *
  * A new leader starts from the log's last timestamp or the wall clock, whichever is later. From then on the log clock
  * follows the monotonic clock, so a backward jump of the wall clock has no effect. While the log clock is ahead of the
- * wall clock, it runs at 90% speed. It follows a forward jump of the wall clock only if the median of the peers' clocks
- * agrees (`trustedWallMs`).
+ * wall clock, it runs at 90% speed. The log clock follows a forward jump of the wall clock only if the median of the
+ * peers' clocks agrees (`trustedWallMs`).
  */
 import type { MonoMs, WallMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';

@@ -65,9 +65,9 @@ export interface Machine extends StateMachine {
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /** Runs one read as of `stampMs`, the timestamp of the entry about to be applied. Never returns 'needs_time'. */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
-  /** See `Kv.prefetchReads`. Has no effect on results. */
+  /** Speeds up the next few reads without affecting their results. See `Kv.prefetchReads`. */
   prefetchReads?(bytes: Uint8Array, ends: readonly number[], first: number): number;
-  /** See `Kv.wasReadShort`. */
+  /** Whether the last read, or its last slice, took only a few microseconds. */
   readonly wasReadShort?: boolean;
   continueRead?(): ReadStatus;
   /** Cancels the paused read, if there is one. */
@@ -87,8 +87,8 @@ export interface Machine extends StateMachine {
   /** Recomputes the hash of the current state, item by item. Absent if there is nothing to hash. */
   rehash?(): StateRehash;
   /**
-   * Compacts the table to free memory while the replica is idle, moving at most `itemsMax` items per call. Returns
-   * false if there was nothing to do. Doesn't affect the results of commands.
+   * Compacts the shard's in-memory hash tables to free memory while the replica is idle, moving at most `itemsMax`
+   * items per call. Returns false if there was nothing to do. Doesn't affect the results of commands.
    */
   maintain?(itemsMax: number): boolean;
   /** Called when the replica is removed. The state machine frees its memory incrementally and can't be used again. */
@@ -115,9 +115,15 @@ export interface Machine extends StateMachine {
   sweep?(cursor: number, into: Item, visit: () => void): number;
   /** Reports key accesses to the sampler. Loading a snapshot detaches the sampler. */
   setSampler?(sampler: KeySampler | null): void;
-  /** Pops that may have to be redelivered, by session. Absent for the meta group. */
+  /**
+   * Pop commands whose replies may not have reached the client, by session. They may have to be undone. Absent for the
+   * meta group.
+   */
   readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
-  /** The shard's part of each cross-shard transaction, and its key hash function. Absent for the meta group. */
+  /**
+   * The shard's part of each cross-shard transaction, and the function that hashes keys for locking. Absent for the
+   * meta group.
+   */
   readonly transactions?: ShardTransactions;
   hash?(bytes: Uint8Array, start: number, end: number): number;
   /** Absent if the state machine has no evictable items. */
@@ -129,19 +135,19 @@ export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
   /**
-   * Records of keys in different slots that one request has used together (base/linked-keys.ts), including expired
-   * records.
+   * Records which keys in different slots have been used together by one request (base/linked-keys.ts). Expired records
+   * are included.
    */
   readonly links: readonly LinkedKeys[];
   /** Removes and returns the links that reads have discovered, for an `addLinks` command. Null if there are none. */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`, which deletes keys in slots that the shard doesn't own. */
   readonly isDroppingStrays: boolean;
-  /** Whether this shard owns a slot to which a key placement assigns keys. */
+  /** Whether any key placement points to a slot in this shard. */
   readonly hasPlacedKeys: boolean;
-  /** The part of `charge` that comes from placed keys that are never evicted. */
+  /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
-  /** The total size that the items count against the budget. */
+  /** The total number of bytes that the items count against the shard's budget. */
   readonly charge: number;
   /** The number of items in memory. */
   readonly itemCount: number;
@@ -165,9 +171,12 @@ export interface MachineMemory extends ValueLengths {
   readonly evictor: Evictor | null;
   /** Writes the command that evicts the items that the evictor chose. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** Whether the command last passed to `growthOf` can write straight to disk, and so may run when memory is full. */
+  /**
+   * Whether the last command measured by `growthOf` (kv/requests/admission.ts) can write straight to disk. Such a
+   * command may run when memory is full.
+   */
   mayWriteToDisk(): boolean;
-  /** Whether the command last passed to `growthOf` only replaces an in-memory value with one that is no larger. */
+  /** Whether the last command measured by `growthOf` only replaces an in-memory value with one that is no larger. */
   addsNothing(): boolean;
   /** Null unless the shard may have items on disk. */
   readonly coldTier: ColdTier | null;

@@ -21,7 +21,7 @@ const COMPACTING_TICKS_MAX = 1200;
 export class ReplicaQuiescence {
   /** Whether the host is ticking this replica. */
   ticking = false;
-  /** The number of consecutive ticks during which the table was being compacted. */
+  /** The number of consecutive ticks during which a hash table was being compacted. */
   private compactingTicks = 0;
 
   constructor(
@@ -48,7 +48,10 @@ export class ReplicaQuiescence {
     return isDue;
   }
 
-  /** `isLeaderLost` means that the leader is known to be gone, so the replica campaigns without waiting for it. */
+  /**
+   * Wakes the replica. If `isLeaderLost` is set, the leader is known to be gone, so the replica waits only for the
+   * random part of its election timeout before it campaigns.
+   */
   wake(isLeaderLost: boolean): void {
     this.replica.raft.wake(isLeaderLost);
     this.replica.markDirty();

@@ -81,11 +81,13 @@ export class ReadBatch {
   requestedAtMs: MonoMs = -Infinity;
   /** For lease reads, the term in which the leader holds the lease. */
   term: Term = 0;
-  /** For reads at a learned index, the time as of which the state is known to be up to date. */
+  /**
+   * For reads that reuse an index learned from the leader, the time as of which the state is known to be up to date.
+   */
   asOfMs: MonoMs = -Infinity;
   /**
-   * Whether every read in the batch was forwarded by a follower (the witness) that thereby confirmed this leader. Such
-   * a batch needs no read round (`Raft.isConfirmedBy`).
+   * Whether every read in the batch was forwarded by a follower (the witness) that still recognized this leader and
+   * forms a quorum with it. Such a batch needs no read round (`Raft.isConfirmedBy`).
    */
   isWitnessed = false;
   /**
@@ -298,8 +300,8 @@ export class ReadQueue {
 
   /**
    * Removes and returns a batch of time reads that would deadlock with the entry at `index`, or null if there is none.
-   * In such a deadlock, the entry waits for the batch, because the batch's id is at most `barrier`. The batch in turn
-   * waits for this entry or a later one. The caller serves the reads as of the entry's timestamp.
+   * The entry waits for all batches with an id up to `barrier`, so a deadlock arises if one of them is waiting for this
+   * entry or a later one. The caller serves the reads as of the entry's timestamp.
    */
   takeTimeReadUpTo(barrier: number, index: LogIndex): ReadBatch | null {
     const at = this.confirmed.findIndex((batch) => batch.id <= barrier && batch.index >= index);
@@ -467,8 +469,8 @@ export class ReadIndex {
 
   /**
    * Whether a confirmed batch must go through a quorum again to avoid overtaking earlier reads. This happens only with
-   * leases, when the lease expires for an earlier batch, which then has to request a new index although later batches
-   * already have an index.
+   * leases. A batch whose lease has expired must request a new index, and later batches that already have an index
+   * would otherwise run first.
    */
   isOutOfOrder(batch: ReadBatch): boolean {
     if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;

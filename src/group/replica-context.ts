@@ -32,7 +32,7 @@ export interface ReplicaContext {
   logTimeMs(): WallMs;
   /**
    * Calls `run` as soon as no entry is partly applied, which is usually immediately. `run` is also called if the
-   * replica stops or a snapshot replaces the state, so it must check for both.
+   * replica stops or a snapshot replaces the state, so `run` must check for both cases.
    */
   betweenEntries(run: () => void): void;
   /** Schedules the replica for processing in the host's next turn. */

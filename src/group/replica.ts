@@ -56,7 +56,10 @@ import { WriteAdmission } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
 
-/** The number of items that table compaction moves in an idle tick. This takes about 0.1 ms. */
+/**
+ * The number of items that compaction of a shard's in-memory hash tables moves in an idle tick. This takes about
+ * 0.1 ms.
+ */
 const MAINTAIN_ITEMS_MAX = 200;
 /**
  * How long a shard is reported as out of memory after it rejects a write. This is longer than the interval between two
@@ -74,8 +77,8 @@ export interface ReplicaHost extends HostServices {
    */
   onWriteSubmitted(replica: Replica): void;
   /**
-   * The replica has processed a Ready and, if `mustPersist` is set, added its records to the open write batch. Once
-   * they are durable, the host calls `onPersisted(number)` and sends the messages.
+   * The replica has processed a Ready and, if `mustPersist` is set, added its records to the node's next log write.
+   * Once they are durable, the host calls `onPersisted(number)` and sends the messages.
    */
   afterPersist(
     replica: Replica,
@@ -260,7 +263,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.suspect === null && !this.isInstalling && !this.refusesClients;
   }
 
-  /** See `Raft.witnessTerm`. */
+  /** The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
   get witnessTerm(): Term {
     return this.stopped ? 0 : this.raft.witnessTerm;
   }
@@ -436,8 +439,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Processes one tick. See `Raft.tick` for `decide`. Returns false if the group is quiesced, in which case the replica
-   * needs no ticks until it is woken.
+   * Processes one tick. If `decide` is false, the election timeout doesn't fire. Returns false if the group is
+   * quiesced, in which case the replica needs no ticks until it is woken.
    */
   tick(decide: boolean): boolean {
     if (this.stopped || this.raft.quiesced) return false;
@@ -485,8 +488,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Processes the core's output: sends messages, adds records to the open write batch, and queues committed entries to
-   * be applied.
+   * Processes the core's output: sends messages, adds records to the node's next log write, and queues committed
+   * entries to be applied.
    */
   processReady(): void {
     while (this.hasReady) this.handleReady(this.raft.ready());
@@ -719,8 +722,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Responds to the leader on behalf of a suspect replica, whose core no longer runs, so that the leader replaces the
-   * replica.
+   * Tells the leader that this replica is suspect and must be replaced. A suspect replica's Raft core no longer runs,
+   * so it can't send this response itself.
    */
   private reportSuspect({ from: to, term }: Message): void {
     const configurationVersion = this.configuration.version;

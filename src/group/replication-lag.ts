@@ -8,8 +8,8 @@
 import type { LogIndex, MonoMs } from '../base/index.js';
 
 /**
- * The number of samples in each of the two lists, `recent` and `older`. A lag that goes back further than the oldest
- * sample is reported as that sample's age.
+ * The number of samples in each of the two lists, `recent` and `older`. The reported lag is capped at the age of the
+ * oldest sample.
  */
 const TICKS_KEPT = 128;
 /** The `older` list gets one sample per this many ticks. */

@@ -15,7 +15,7 @@ interface PeerClock {
   /** The peer's wall clock minus this node's monotonic clock. */
   readonly wallMinusMonoMs: number;
   readonly heardAtMs: MonoMs;
-  /** Whether the peer's process has exited since then. */
+  /** Whether the peer's process has exited since `heardAtMs`. */
   readonly isEnded: boolean;
 }
 
@@ -72,8 +72,8 @@ export class ClockOffsets {
    * recently provides the third. However wrong that clock is by now, the median of the three lies between the two live
    * clocks.
    *
-   * This median must not decide which nodes may be leaders. If the silent node were the median, both live nodes could
-   * be considered wrong, and neither could campaign.
+   * This median must not decide which nodes may be leaders. If the silent node's clock were the median, both live nodes
+   * could be considered wrong, and neither could campaign.
    */
   timeMedianMs(ownWallMs: WallMs, monoMs: MonoMs): number | null {
     const all = this.offsets(ownWallMs, monoMs);
@@ -185,16 +185,16 @@ export interface ClockWatchDeps {
  * Monitors this node's own wall clock, which is wrong if it differs from the cluster's median (`ClockOffsets`) by more
  * than `CLOCK_OFFSET_MAX_MS`. Clock steps (jumps) are detected by comparing the wall clock with the monotonic clock.
  *
- *   wrong                     other nodes campaign first, and this node rejects leadership transfers
+ *   wrong                              other nodes campaign first, and this node rejects leadership transfers
  *   wrong for `WRONG_CLOCK_GRACE_MS`   this node transfers leadership to nodes whose clocks are correct
- *   a step                    is logged and counted, along with its effect on the shards that this node leads
+ *   a step                             is logged and counted, along with its effect on the shards that this node leads
  *
  * A wrong clock must never leave a group without a leader, even if all of the group's live replicas have wrong clocks.
  * A node with a wrong clock therefore still campaigns if no other node has done so for a while.
  *
- * The delay of `WRONG_CLOCK_GRACE_MS` is needed because peers' clocks are read from frames, and a frame that was delayed in a
- * queue looks like a slow clock. A step is evaluated after one second, when new frames have shown whether the peers'
- * clocks stepped too.
+ * The delay of `WRONG_CLOCK_GRACE_MS` is needed because peers' clocks are read from frames, and a frame that was
+ * delayed in a queue looks like a slow clock. A step is evaluated after one second, when new frames have shown whether
+ * the peers' clocks stepped too.
  */
 export class ClockWatch {
   /** When the clock became wrong, or null while it is correct. */

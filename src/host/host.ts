@@ -504,7 +504,7 @@ export class CheckpointQueue {
 const DOWNTIME_MS_MAX = 10_000;
 /** The time allowed for a restarted node to load its replicas and catch up. */
 const CATCH_UP_MS = 3_000;
-/** In each period of this length, the cluster counts as having a restarting node for at most `RESTART_MS_MAX`. */
+/** In each period of this length, restarts postpone work for at most `RESTART_MS_MAX` in total. */
 const PERIOD_MS = 60_000;
 const RESTART_MS_MAX = 30_000;
 

@@ -42,8 +42,8 @@ export class HostQuiescence {
   // ---- nodes ---------------------------------------------------------------------------------------------------
 
   /**
-   * Whether the message is an outdated offer to quiesce. The sender may have stepped down since, and that notification
-   * can overtake the offer.
+   * Whether the message is an outdated offer to quiesce. The sender may have stepped down after making the offer, and
+   * the frame that announces this can arrive first.
    */
   isOldOffer(from: NodeId, header: RaftFrameHeader, message: Message): boolean {
     return message.type === 'heartbeat' && message.quiesce && !this.liveness.isCurrent(from, header);
@@ -80,8 +80,8 @@ export class HostQuiescence {
       return;
     }
     for (const replica of replicas.values()) wake(replica);
-    // No groups were listed, so the node may be down. A quiesced leader wouldn't notice that this has cost it its
-    // quorum. Wake such leaders so that they step down.
+    // No groups were listed, so `node` may be down. A local quiesced leader may have lost its quorum as a result,
+    // and wouldn't notice. Wake such leaders so that they step down.
     this.wakeLeaders((replica) => !this.hasMajority(replica));
   }
 
@@ -109,8 +109,8 @@ export class HostQuiescence {
   // ---- time ----------------------------------------------------------------------------------------------------
 
   /**
-   * Checks the other nodes' liveness, ticks the groups that are awake, and sends node-level heartbeats. See
-   * `TickScheduler.tick` for `visit`.
+   * Checks the other nodes' liveness, ticks the groups that are awake, and sends node-level heartbeats. `visit` ticks a
+   * replica and returns whether the replica needs more ticks.
    */
   tick(tickCount: number, nowMs: MonoMs, visit: (replica: Replica) => boolean): void {
     const { deps } = this;
@@ -127,8 +127,8 @@ export class HostQuiescence {
  */
 const FIRST_CAMPAIGN_DELAY_TICKS = 2;
 /**
- * The interval between two voters' campaigns, which avoids split votes. On a busy machine, one node may learn of the
- * exit 100 ms later than another.
+ * The interval between two voters' campaigns, which avoids split votes. On a busy machine, one node may learn that the
+ * leader has exited 100 ms later than another node.
  */
 const CAMPAIGN_INTERVAL_TICKS = 4;
 
@@ -164,10 +164,10 @@ export type NodeEvent =
 const LINK_UP_TIMEOUT_FACTOR = 4;
 
 /**
- * Frames with a lower boot number normally come from a node's earlier process, and arrive within this time. If such
- * frames keep arriving for longer, the node's boot number has really decreased, and the frames are accepted. That is
- * possible because a node whose disk has lost data takes its boot number from the wall clock, which may have been ahead
- * the previous time.
+ * Frames with a lower boot number than the last one seen are normally delayed frames from the node's earlier process,
+ * and stop within this time. If they keep arriving for longer, the node's boot number has really decreased, and the
+ * frames are accepted. That can happen because a node whose disk has lost data takes its boot number from the wall
+ * clock, which may have been set too far ahead at an earlier boot.
  */
 const LATE_FRAMES_MS_MAX = 5_000;
 
@@ -291,7 +291,7 @@ export class NodeLiveness {
     return this.peers.get(node)?.down ?? true;
   }
 
-  /** Whether the node is up and its process has been running for at least `forMs`. */
+  /** Whether the node is up, and the first frame from its current process arrived at least `forMs` ago. */
   isUpFor(node: NodeId, forMs: number, nowMs: MonoMs): boolean {
     const peer = this.peers.get(node);
     return peer !== undefined && !peer.down && nowMs - peer.heardSinceMs >= forMs;
@@ -378,8 +378,8 @@ export class TickScheduler {
 
 const ANNOUNCE_MS = 2000;
 /**
- * The maximum number of groups that a frame header lists. If a node has missed events that are no longer listed, it
- * wakes every group that this node led.
+ * The maximum number of groups that a frame header lists as no longer led by this node. If a peer has missed a group
+ * that is no longer listed, the peer wakes every group that this node led.
  */
 const GROUPS_MAX = 64;
 

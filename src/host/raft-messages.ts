@@ -77,7 +77,7 @@ export class MessageInbox implements RaftFrameVisitor {
   constructor(private readonly deps: MessageInboxDeps) {}
 
   /**
-   * Whether the queued messages need a turn now. Appends don't while a log write is in flight, because they must wait
+   * Whether the queued messages need a turn now. While a log write is in flight, appends don't need one. They must wait
    * for that write anyway, and its completion starts a turn.
    */
   get needsTurn(): boolean {
@@ -186,8 +186,9 @@ export class MessageInbox implements RaftFrameVisitor {
 }
 
 /**
- * A frame that exceeds this size is sent before the turn ends. Even if the last append takes a frame over this limit,
- * the frame is small enough for the link to send in one piece. Its heartbeats therefore never wait behind large frames.
+ * A frame is sent as soon as it exceeds this size, without waiting for the end of the turn. Even with the append that
+ * took it over the limit, the frame is small enough for the link to send in one piece. Heartbeats in the frame
+ * therefore never wait behind large frames.
  */
 const FRAME_BYTES_MAX = 120 * 1024;
 

@@ -109,9 +109,9 @@ export class SnapshotTransfers {
         offer.transfer,
         `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
       );
-      // The leader can't probe this follower if the leader's log starts after the follower's last known entry, so it
-      // would repeat the offer forever. Pass the offer to the core as a snapshot message. The core's response tells the
-      // leader where the follower's log is.
+      // Without a response from the core, the leader could repeat the offer forever: it can't probe a follower whose
+      // last known entry is before the start of the leader's log. So pass the offer to the core as a snapshot message.
+      // The core's response tells the leader how far this replica's log is known to match.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));
       return;
     }

@@ -14,8 +14,8 @@
  *
  * Invariants:
  * - Turns don't nest, and at most one log write is in flight.
- * - A turn proposes at most `PROPOSED_BYTES_MAX` of commands and applies entries for at most `APPLY_MS_MAX`. The rest
- *   waits for the next turn.
+ * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. After applying for `APPLY_MS_MAX`, it applies at
+ *   most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
  */
 import { assert, type Fatal, type ReadyNumber } from '../base/index.js';

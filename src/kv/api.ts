@@ -105,12 +105,15 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Speeds up the next few reads in `bytes`, starting at read number `first`. `ends` holds the end offset of each read,
-   * which is also where the next read starts. Returns the number of the first read that wasn't prefetched. Don't call
-   * this while a read is paused. The reads' bytes must never change.
+   * Loads the table memory for the next few read commands in `bytes` into the CPU cache, starting at read number
+   * `first`. `ends` holds the end offset of each read, which is also where the next read starts. Returns the read
+   * number to pass as `first` next time. Don't call this while a read is paused. The reads' bytes must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
-  /** Whether the last read, or its last slice, took only a few microseconds, judging by its steps. */
+  /**
+   * Whether the last read took only a few microseconds, judging by its steps of work. For a read that paused, only the
+   * steps since its last pause count.
+   */
   readonly wasReadShort: boolean;
   /** Continues the paused read. Another read, or `apply`, cancels it. */
   continueRead(): ReadStatus;
@@ -141,23 +144,28 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
-  /** The record of keys that were used together across slots, including expired entries. */
+  /**
+   * Describes the keys in different slots that requests have used together (state/key-links.ts). Includes expired
+   * links.
+   */
   readonly links: readonly LinkedKeys[];
   /**
    * Removes and returns the links that reads have recorded, for an `addLinks` command. Returns null if there are none.
    */
   takeReadLinks(): readonly LinkedKeys[] | null;
-  /** Whether the leader has to propose `dropStrays`. */
+  /** Whether the leader has to propose `dropStrays`, to remove keys that the shard still stores but doesn't own. */
   readonly isDroppingStrays: boolean;
   /** Whether any key placement points to a slot in this shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by placed keys that are never evicted. */
   readonly queueBytes: number;
-  /** The shard's state for cross-shard transactions. Loading a snapshot replaces the object. */
+  /**
+   * The shard's state for cross-shard transactions. Loading a snapshot replaces this object, so don't keep a reference.
+   */
   readonly transactions: ShardTransactions;
   /** The hash of the key `bytes[start, end)`. */
   hash(bytes: Uint8Array, start: number, end: number): number;
-  /** Pops that may have to be redelivered, by session. */
+  /** Popped elements that may not have reached their clients, and so may have to be redelivered. Keyed by session. */
   readonly unsettledPops: ReadonlyMap<number, SessionPops>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
@@ -168,7 +176,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /** These two methods refer to the request last passed to `growthOf`. See requests/admission.ts. */
   mayWriteToDisk(): boolean;
   addsNothing(): boolean;
-  /** Null unless the shard may have cold items. */
+  /** The shard's disk storage for rarely used (cold) items, or null if it has none. */
   readonly coldTier: ColdTier | null;
   /** Whether this key in database 0 is on disk. Doesn't count as an access. */
   isCold(key: Uint8Array): boolean;

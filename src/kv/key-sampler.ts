@@ -386,7 +386,7 @@ export const MEMORY_FACTORS: readonly number[] = [1.25, 1.5, 2, 4];
 const PREFIX_STEP_MS = 300_000;
 const PREFIX_STEPS = 3;
 export const PREFIXES_MAX = 256;
-/** The maximum length of a rule's prefix. */
+/** The maximum length of a counted prefix. It is the same as for the prefix of a rule. */
 const PREFIX_BYTES_MAX = 58;
 const COLON = 0x3a;
 
@@ -580,8 +580,7 @@ class MissCauses {
 }
 
 /**
- * Mixes the hash first. Keys are selected for tracking by the low bits of their hashes, so those bits are the same for
- * all keys here.
+ * The hash's slot in the `MissCauses` table. The hash is mixed first, because all tracked keys have the same low bits.
  */
 function slotOf(hash: number): number {
   return Math.imul(hash, 0x9e3779b1) >>> 18;

@@ -95,7 +95,8 @@ class ShardKv implements Kv, LocalState {
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
   /**
-   * The work debt of reads in the log. Each such read runs on only one replica, so this debt isn't part of the state.
+   * The work debt (work-budget.ts) of reads that run as part of a log entry. Each such read runs on only one replica,
+   * so this debt isn't part of the state.
    */
   private readonly readDebt: WorkDebt;
   // For the running read: where its result begins, and the time passed to `readAt` (or 0).
@@ -361,7 +362,7 @@ class ShardKv implements Kv, LocalState {
     const { state } = this;
     const { databases } = state;
     if (!state.handOver.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
-    // Strays, sealed keys and locked keys aren't reaped, even if they have expired.
+    // Expired keys aren't reaped while they belong to another shard, are sealed for a hand-over, or are locked.
     const item = new Item();
     const mayReap = (database: number): boolean =>
       item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
@@ -504,15 +505,15 @@ class ShardKv implements Kv, LocalState {
   }
 
   /**
-   * With a cold tier, `volatile` is treated as `none`. The evictor then also chooses items without an expiry, in order
-   * to move them to disk. If the disk filled up in the meantime, `evict` would drop such an item, which `volatile` must
-   * never do.
+   * The eviction policy to apply. With a cold tier, `volatile` is treated as `none`, because the evictor also chooses
+   * items without an expiry, to move them to disk. If the disk filled up before the move, `evict` would drop those
+   * items, which `volatile` must never do. Under `none`, the leader proposes `demote` instead, which keeps them.
    */
   private get policyInForce(): EvictionPolicy {
     return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
   }
 
-  /** The evictor takes memory, so it exists only while there is a budget. */
+  /** Creates or drops the evictor. It takes memory, so it exists only while there is a budget. */
   private onBudget(): void {
     const { state } = this;
     const evictsByDefault = this.policyInForce !== 'none';

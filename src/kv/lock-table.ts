@@ -20,7 +20,7 @@ export function lockOf(hash: number): number {
   return hash & 0x3fffffff;
 }
 
-/** Thrown when a request needs a locked key. Like `Refusal`, it has no stack trace. Scripts can't catch it. */
+/** Thrown when a request needs a locked key. It isn't an `Error`, so it has no stack trace. Scripts can't catch it. */
 export class LockConflict {}
 export const LOCK_CONFLICT = new LockConflict();
 

@@ -36,8 +36,8 @@ export const SESSIONS_MAX = 16_384;
 /** Maximum number of stored replies across all sessions. */
 export const KEPT_REPLIES_MAX = 131_072;
 /**
- * Nodes' sessions may exceed the two limits above by this factor. Nodes need sessions for pops and scripts, which SDK
- * clients must never be able to block.
+ * Sessions that belong to nodes may exceed the two limits above by this factor. Nodes need sessions for pops and
+ * scripts, so SDK clients must never be able to use up all of the capacity.
  */
 const NODES_FACTOR = 2;
 /** Memory limit for long replies. The last reply admitted may exceed it. */
@@ -61,7 +61,7 @@ const REFUSAL = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
- * All sessions together may keep this many unused reply slots until the next sweep. A pipelining client fills and
+ * The total number of unused reply slots that sessions may keep until the next sweep. A pipelining client fills and
  * empties its slots in every round trip, so its arrays would otherwise be reallocated each time.
  */
 const SPARE_PLACES = 8192;
@@ -327,8 +327,8 @@ const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
 const LONG = 255;
 const TWO_32 = 4294967296;
 /**
- * A session may keep this many bytes of buffer for long replies per spare slot. A larger buffer is shrunk as soon as
- * most of it is unused.
+ * For each spare slot that a session may keep, it may also keep this many bytes of its buffer for long replies. A
+ * larger buffer is shrunk as soon as most of it is unused.
  */
 const LONG_SPARE_BYTES_PER_PLACE = 128;
 const PLACES_MIN = 4;

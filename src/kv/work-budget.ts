@@ -43,8 +43,8 @@ export class WorkBudget {
   /** Negative once the budget is exceeded. */
   stepsLeft = 0;
   /**
-   * The current slice ends when `stepsLeft` drops below this value. The value is negative only if `stepsLeft` was
-   * already negative when the slice began.
+   * The current slice ends when `stepsLeft` drops below this value. It is at least 0, unless the budget was already
+   * exceeded when the slice began.
    */
   sliceEnd = 0;
   memoryBytesLeft = 0;

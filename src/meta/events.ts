@@ -193,8 +193,8 @@ export function eventText(text: string): string {
 }
 
 /**
- * The name of a setting (settings/cluster-values.ts). Its value may end with the token of the one client that may still
- * write. Events omit that token, because it is meaningless to people.
+ * The name of the read-only setting (settings/cluster-values.ts). Its value may end with the token of the one client
+ * that may still write. Events omit that token, because it is meaningless to people.
  */
 const READ_ONLY = 'readOnly';
 /**

@@ -197,7 +197,10 @@ function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): st
   return seen === routingVersion ? null : 'the shards or placements changed during the request; try again';
 }
 
-/** These messages can end up in the replicated state as a plan's note, so their wording is part of the cluster version. */
+/**
+ * Why a new shard can't be created on these nodes, or null if it can. The message can end up in the replicated state as
+ * a plan's note, so its wording is part of the cluster version.
+ */
 function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | null {
   if (state.shards.filter(hasSlots).length >= SHARDS_MAX) return `a cluster has at most ${SHARDS_MAX} shards`;
   if (new Set(nodes).size < nodes.length) return 'a node can have only one replica of a shard';

@@ -14,8 +14,8 @@ export const HOLD_PREFIX = 'hold:';
 
 /**
  * This hold is set when the meta group is recovered. It never expires, and is removed once the shards have confirmed
- * that the map includes all their hand-overs. While it exists, only a hand-over's commit may give a shard a new epoch
- * (recoveries.ts).
+ * that the map includes all their hand-overs. While the hold exists, only a hand-over's commit may give a shard a new
+ * epoch (recoveries.ts).
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';

@@ -144,7 +144,7 @@ export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): Meta
   return { state: withNodeState(after, id, 'up'), nodeId: id };
 }
 
-/** The argument describes the node's last known boot. The command is rejected if the node has restarted since. */
+/** Encodes `forget` for the node's last known boot. The command is rejected if the node has restarted since. */
 export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.forget);

@@ -61,8 +61,8 @@ export type MovePhase = (typeof MOVE_PHASES)[number];
  * The phases that may follow each phase. A move returns to `adding` if its replica ids were used for something else in
  * the meantime, or if the new replica was lost.
  *
- * A move in `switching` can return to `adding` or go to `aborting` only while the group's voters are unchanged. That
- * happens when a node is lost or the plan is aborted.
+ * A move in `switching` returns to `adding` or goes to `aborting` if a node is lost or the plan is aborted, but only
+ * while the group's voters are still unchanged.
  */
 const NEXT: Readonly<Record<MovePhase, readonly MovePhase[]>> = {
   planned: ['adding', 'switching', 'aborted'],

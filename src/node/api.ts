@@ -177,7 +177,7 @@ export interface CreateNodeOptions {
   readonly onClusterLost?: (why: string) => void;
   /** The node removes itself from its cluster, and then exits with the reason `removed`. */
   readonly isLeaving?: boolean;
-  /** For tests: replacements for parts of the node, and another build's cluster versions. */
+  /** For tests: these fields replace parts of the node, or make it support the cluster versions of another build. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;
   readonly versions?: VersionRange;

@@ -627,7 +627,7 @@ export class ClusterNode {
       waitQueues,
       bus,
       streams,
-      // These three publish leader changes, first to clients and then to other nodes.
+      // These three publish leader changes. In this order, clients are notified before other nodes.
       this.served,
       this.directory,
       this.gossip,

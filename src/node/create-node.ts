@@ -186,7 +186,9 @@ class QuorateNode implements Node {
     );
   }
 
-  /** Whether this server joins as a new node if its node was removed (docs/decisions/0122-orchestrators.md). */
+  /**
+   * Whether this process joins the cluster as a new node after it was removed (docs/decisions/0122-orchestrators.md).
+   */
   private get rejoins(): boolean {
     const { rejoinIfRemoved, single, join } = this.settings;
     return rejoinIfRemoved && !single && join.length > 0 && this.options.isLeaving !== true;

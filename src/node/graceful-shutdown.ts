@@ -35,12 +35,14 @@ const ALONE_MS_MAX = 500;
 /** Time between checks of whether the other nodes have a quorum without this node. */
 const QUORUM_CHECK_MS = 250;
 /**
- * The wait for a quorum ends early enough to leave this much time for the later steps, or half of the timeout if that
- * is less.
+ * The time reserved for the steps that follow the wait for a quorum. At most half of the shutdown timeout is reserved.
  */
 const LATER_STEPS_MS = 5000;
 
-/** How long to wait until shards have settled pending pops, which includes putting undelivered elements back. */
+/**
+ * How long to wait for shards to settle this node's pop commands, which includes putting back elements that were popped
+ * but never reached a client.
+ */
 const POPS_MS_MAX = 2000;
 
 export interface GracefulShutdownDeps {

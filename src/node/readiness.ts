@@ -119,8 +119,8 @@ export class Readiness {
     if (electing.length > 0) return [describeMissing(electing)];
     // Peers send leader hints to a removed node for a few seconds, so knowing the leaders doesn't prove membership.
     if (!isSure && this.deps.mayBeRemoved) return ["the cluster hasn't confirmed this node's membership yet"];
-    // A replica can't catch up without a leader, and one lost shard must not stop the node from serving the other
-    // shards.
+    // Leave out groups that have no leader. Their replicas can't catch up, and one lost shard must not stop the node
+    // from serving the other shards.
     const naming = (groups: readonly GroupId[], sentence: (names: string) => string): string[] => {
       const led = groups.filter((group) => !leaderless.includes(group));
       return led.length === 0 ? [] : [sentence(nameGroups(led).join(', '))];

@@ -77,7 +77,9 @@ function ownershipIn({ machine: { memory }, halt }: Replica): ReplicaStatus['own
   return { epoch, firstSlot, lastSlot };
 }
 
-/** Adds address and secret problems. If the node isn't ready, they may be the reason. */
+/**
+ * Adds address and secret problems to the status. If the node isn't ready, they are also listed as possible reasons.
+ */
 export function withProblems(
   status: NodeStatus,
   addressProblems: readonly string[],

@@ -48,7 +48,10 @@ export interface Placement {
 
 export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
   readonly compressed: boolean;
-  /** For a tag whose state is `hard`, `gone` explains what happened to the tag's marker key. */
+  /**
+   * If a tag's state is `hard`, the tag has invalidated the entry, and `gone` explains what happened to the tag's
+   * marker key.
+   */
   readonly tags: readonly { name: string; state: 'valid' | 'soft' | 'hard'; gone: Gone | null }[];
 }
 

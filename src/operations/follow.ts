@@ -201,7 +201,8 @@ class Following {
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
-        // READ_ONLY isn't reported here, because the next attempt finds out why the token is no longer valid.
+        // READ_ONLY means that the writer token is no longer valid. It isn't reported here, because the next attempt
+        // finds out why.
         const isUpdate = error.message !== lastFailure || this.mirror.applied !== null;
         if (error.code !== 'READ_ONLY' && isUpdate) note(`${error.message}; retrying`);
         lastFailure = error.message;

@@ -320,7 +320,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
       await checkCount(job, record, selection);
       await record.update({ isFinishing: true });
     }
-    // This run may lose access once the users are restored.
+    // Release the hold first, because this run may lose access once the users are restored.
     await hold.release();
     await writeSettings(calls, job.settings.restored);
     await record.remove(job.users);
@@ -439,9 +439,9 @@ async function checkCount(
     throw new QuorateError('OUT_OF_MEMORY', what);
   };
   const keys = await countKeys(calls, id);
-  // A rule can give keys a TTL, or shorten their existing TTL.
+  // A rule can give keys a TTL or shorten their TTL, so with such a rule, only a weaker check is possible.
   if (await hasTtlRule(calls)) return demand(persistentKeys, keys, 'without a TTL');
-  // Keys with a TTL must not hide the loss of keys without one.
+  // Count the keys without a TTL separately, so that surviving keys with a TTL can't hide their loss.
   await demand(persistentKeys, await countKeys(calls, id, 'count_persistent'), 'without a TTL');
   const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
   await demand(persistentKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');

@@ -44,7 +44,7 @@ export const MANAGE_CALLS = {
 };
 type Actions = { [A in keyof typeof MANAGE_CALLS]: MessageOf<(typeof MANAGE_CALLS)[A]['request']> };
 export type ManageRequest = { [A in keyof Actions]: { readonly action: A } & Actions[A] }[keyof Actions];
-/** A `manage` request without the fields that only control how it is handled. */
+/** A `manage` request without `dryRun` and `forwarded`, which only control how it is handled. */
 export type AdminRequest = {
   [A in keyof Actions]: { readonly action: A } & Omit<Actions[A], 'dryRun' | 'forwarded'>;
 }[keyof Actions];

@@ -64,8 +64,9 @@ export type OpenOrderedStore = (
 ) => void;
 
 /**
- * The file operations needed by the journal, checkpoints and the watermark. Paths are joined with '/'. After `sync`, a
- * file's contents survive a power loss. After `syncDirectory`, so do the directory's created, renamed and removed entries.
+ * The file operations needed by the journal, checkpoints and the watermark (a file that records the log's last durable
+ * batch). Paths are joined with '/'. After `sync`, a file's contents survive a power loss. After `syncDirectory`, so do
+ * the directory's created, renamed and removed entries.
  */
 export interface OpenFile {
   /**

@@ -68,9 +68,9 @@ export interface PeerNetwork {
     done: (error: Error | null, bound: string) => void,
   ): void;
   /**
-   * Sets a node's latest startup as recorded by the meta group. Call this after `start`. From then on, the peer is
-   * rejected if it has a lower boot number, or the same boot number with a different nonce. With `removed`, it is
-   * always rejected. Existing links to a rejected peer are closed.
+   * Sets a peer's latest boot number and nonce, as recorded by the meta group. Call this after the `start` method. From
+   * then on, the peer is rejected if it has a lower boot number, or the same boot number with a different nonce. With
+   * `removed`, it is always rejected. Existing links to a rejected peer are closed.
    */
   setLastStart(node: NodeId, start: PeerStart | 'removed'): void;
   /** Sets or changes a peer's address. Links are opened by the first `send` and then kept open. */
@@ -92,7 +92,10 @@ export interface PeerNetwork {
   stop(done: () => void): void;
 }
 
-/** See docs/decisions/0046-cluster-secret.md for the stages. Their order determines their numbers on the wire. */
+/**
+ * Whether a node's cluster secret is still a proposal, or the one that the members have agreed on
+ * (docs/decisions/0046-cluster-secret.md). The order determines the stages' numbers on the wire.
+ */
 export const SECRET_STAGES = ['proposed', 'agreed'] as const;
 export type SecretStage = (typeof SECRET_STAGES)[number];
 

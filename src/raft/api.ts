@@ -85,7 +85,7 @@ export interface Raft {
   isConfirmedBy(witness: ReplicaId, term: Term): boolean;
   /** Sets the host's monotonic time, which only leases use. Call this before any other input. */
   noteTime(nowMs: MonoMs): void;
-  /** Changes the option `tailBytesMax`. */
+  /** Changes the option `tailBytesMax`, which limits the bytes of recent entries that are kept in memory. */
   limitTail(bytesMax: number): void;
   /**
    * Starts a leadership transfer to a voter. Returns false if this replica isn't the leader, or if the target is this
@@ -115,7 +115,7 @@ export interface Raft {
   /**
    * Reports that the leader's process has exited. A follower then grants votes immediately, and campaigns after
    * `timeoutTicks` unless another replica campaigns first. A false report is safe: at worst a live leader loses its
-   * leadership, and only if a majority received the same false report.
+   * leadership, which requires that a majority received the same false report.
    */
   loseLeader(timeoutTicks: number): void;
 

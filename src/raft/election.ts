@@ -136,8 +136,8 @@ export function canCampaign(state: RaftState): boolean {
  */
 export function startElection(state: RaftState, transfer: boolean): void {
   if (state.role === 'leader' || !canCampaign(state)) return;
-  // Don't campaign while this replica's promise not to elect another leader holds, because the leader's lease may
-  // depend on it. A transfer is exempt, because the transferring leader has already given up its lease.
+  // A replica that has promised not to elect another leader must not campaign, because the leader's lease may depend on
+  // that promise. A transfer is exempt, because the transferring leader has already given up its lease.
   if (!transfer && state.lease?.isPromised === true) return;
   // A sole voter needs no other votes, so it skips the pre-vote.
   if (state.options.preVote && !transfer && !state.isSoleVoter) startPrevote(state);

@@ -213,7 +213,11 @@ export class RaftLog {
     this.applying = index;
   }
 
-  /** Evicts entries that were already handed out to be applied. All followers have the entries up to `replicated`. */
+  /**
+   * Shrinks the tail toward `SPARE_TAIL_BYTES_MAX` by evicting entries that are no longer needed: those that are
+   * durable, were handed out to be applied, and are on all followers. `replicated` is the last index that all followers
+   * have.
+   */
   release(replicated: LogIndex): void {
     const { tail } = this;
     const last = Math.min(replicated, this.applying, this.persisted);

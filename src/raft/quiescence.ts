@@ -115,7 +115,10 @@ export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): 
   return quiescence.quiesced;
 }
 
-/** `isLeaderLost` means that the host knows the leader is gone, so the replica doesn't have to wait for it. */
+/**
+ * Wakes a quiesced replica. `isLeaderLost` means that the host knows the leader is gone, which shortens the wait for an
+ * election.
+ */
 export function wake(state: RaftState, isLeaderLost: boolean): void {
   const { quiescence } = state;
   if (!quiescence.quiesced) return;
@@ -152,8 +155,9 @@ function isLateAgreement(state: RaftState, message: Message): boolean {
 }
 
 /**
- * A quiesced follower doesn't wake up for candidates, which also contact the leader, or for stale leaders, which step
- * down on their own. If it has to adopt a higher term, `becomeFollower` wakes it.
+ * Whether the message wakes a quiesced follower. Messages from candidates don't, because candidates also contact the
+ * leader. Nor do messages from stale leaders, which step down on their own. If the follower has to adopt a higher term,
+ * `becomeFollower` wakes it.
  */
 function isWakingFollower(state: RaftState, message: Message): boolean {
   if (message.term < state.term) return false;

@@ -327,7 +327,7 @@ function takeReady(state: RaftState): Ready {
   };
 }
 
-/** Shrinks the tail. It needs to be long only while a follower is lagging. */
+/** Shrinks the tail (the recent log entries in memory), which needs to be long only while a follower is lagging. */
 function releaseEntries({ log, followers }: RaftState): void {
   if (log.tail.bytes <= SPARE_TAIL_BYTES_MAX) return;
   let replicated = log.lastIndex;
@@ -335,7 +335,10 @@ function releaseEntries({ log, followers }: RaftState): void {
   log.release(replicated);
 }
 
-/** The outbox keeps using a list that is still empty, so the Ready must not hold a reference to that list. */
+/**
+ * Returns `list`, or the shared empty list if `list` is empty. The outbox reuses its empty lists, so a Ready must not
+ * keep a reference to one.
+ */
 function orNothing<T>(list: readonly T[]): readonly T[] {
   return list.length > 0 ? list : NOTHING;
 }
@@ -380,7 +383,7 @@ function handlePersisted(state: RaftState, number: ReadyNumber): void {
 }
 
 // Committed entries are handed out one page at a time, and only after the previous page has been applied. A slow state
-// machine therefore holds at most one page. Entries that have left the tail are first fetched from the log store.
+// machine therefore holds at most one page. Entries that are no longer in memory are first fetched from the log store.
 
 /** Whether the next Ready would contain a page to apply, or a request to fetch one. */
 function isApplyDue(state: RaftState): boolean {

@@ -15,12 +15,12 @@ const ACCEPTED: ReadResult = { kind: 'accepted' };
 /** A voter that has missed more than this many rounds is no longer used as a round's only recipient. */
 const UNANSWERED_ROUNDS_MAX = 3;
 
-/** See `Raft.witnessTerm`. The conditions match those for acknowledging a read round. */
+/** Returns the term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
 export function witnessTerm(state: RaftState): Term {
   return state.role === 'follower' && !state.options.suspect && state.isVoter ? state.term : 0;
 }
 
-/** See `Raft.isConfirmedBy`. */
+/** Whether a read that the follower `witness` forwarded in `term` needs no read round. See `Raft.isConfirmedBy`. */
 export function isConfirmedBy(state: RaftState, witness: ReplicaId, term: Term): boolean {
   return state.leaderReady && term === state.term && isQuorumOfTwo(state.configuration, state.id, witness);
 }

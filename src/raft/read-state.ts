@@ -265,7 +265,7 @@ export class Lease {
   untilMs: MonoMs = 0;
   private nowMs: MonoMs;
   private promisedUntilMs: MonoMs = 0;
-  /** The rounds that a quorum hasn't promised for yet, oldest first. */
+  /** The rounds that don't have promises from a quorum yet, oldest first. */
   private opened: OpenedRound[] = [];
   /** The term in which this leader sent `timeout_now`. It can't hold a lease in that term. */
   private disabledTerm: Term = 0;

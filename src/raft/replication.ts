@@ -29,8 +29,8 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
   return { kind: 'appended', index, term: state.term };
 }
 
-// Sending entries. They come from the tail or are fetched from the log store, and are sent either as a probe or within
-// the follower's flow control window.
+// Sending entries. They come from the tail (the recent entries in memory) or are fetched from the log store, and are
+// sent either as a probe or within the follower's flow control window.
 //
 // Append messages are built when the host takes a Ready, not on each proposal or acknowledgment. This batches a turn's
 // proposals and its new commit index into as few messages as possible.

@@ -29,7 +29,7 @@ import type {
 /** The member of the message union with this type. */
 export type MessageOf<T extends MessageType> = Extract<Message, { readonly type: T }>;
 
-/** A fetch of committed entries that must be applied but are no longer in the tail. */
+/** A fetch of committed entries that must be applied but are no longer in memory. */
 export interface ApplyFetch {
   readonly id: number;
   readonly lo: LogIndex;
@@ -184,9 +184,9 @@ export class RaftState {
     this.isSoleVoter = isSoleVoter(configuration, this.id);
     // The lease was granted by the old configuration's voters.
     this.lease?.void();
-    // A new replica may replay configurations from before it joined. Their `highestId` is below its id, and they don't
-    // mean that it was removed. A real removal is reported again after a restart, in case the restart happened before
-    // the host confirmed the removal.
+    // A new replica may replay configurations from before it joined. Those don't mean that it was removed, and can be
+    // recognized because their `highestId` is below its id. A real removal is reported again after a restart, in case
+    // the restart happened before the host confirmed the removal.
     if (!this.isMember && this.id <= configuration.highestId)
       this.outbox.removedFromVersion = configuration.version;
   }
@@ -366,7 +366,7 @@ export class Progress {
   roundAnswered = 0;
   /** The newest read round that the peer acknowledged with a lease promise. */
   roundPromised = 0;
-  /** The id of the pending fetch for entries that have left the tail, or 0. */
+  /** The id of the pending fetch for entries that are no longer in memory, or 0. */
   fetchId = 0;
   fetchAtTick = 0;
   /**

@@ -36,15 +36,15 @@ function tickOther(state: RaftState): void {
     if (state.role === 'follower') startElection(state, false);
     return;
   }
-  // The replica's own vote is still being persisted. A vote in a new term would queue behind that write and delay this
-  // replica's votes for other candidates.
+  // Don't start another campaign while the replica's vote for itself is still being persisted. The new vote would queue
+  // behind that write, and would delay this replica's votes for other candidates.
   if (state.role === 'candidate' && !state.votes.has(state.id)) return;
   if (state.electionElapsed >= state.electionTimeout && canCampaign(state)) startElection(state, false);
 }
 
 /**
- * Announces to all peers that this replica is suspect. This is needed when no heartbeats arrive to respond to, because
- * the group may be quiesced. Nothing else would wake the group, since a suspect replica never campaigns.
+ * Announces to all peers that this replica is suspect. It normally reports that in response to a heartbeat, but a
+ * quiesced group sends no heartbeats. Nothing else would wake the group, since a suspect replica never campaigns.
  */
 function requestReplacement(state: RaftState): void {
   state.restartElectionTimer();

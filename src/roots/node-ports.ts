@@ -1,4 +1,7 @@
-/** A node's real ports: sockets, disk and random numbers. Servers and in-process nodes use the same ports. */
+/**
+ * Creates the real implementations of a node's ports, which are its interfaces to sockets, the disk and random numbers.
+ * Servers and in-process nodes use the same ones.
+ */
 import type { Socket } from 'node:net';
 
 import {
@@ -50,7 +53,7 @@ const CLOSE_MS_MAX = 5_000;
  */
 const HTTP_UNSENT_BYTES_MIN = 32 * 1024 * 1024;
 
-/** The dependencies that differ with the process that the node runs in. */
+/** The dependencies that differ between a server and an in-process node. */
 export interface NodePortsDeps extends Pick<
   NodePorts,
   'clock' | 'timers' | 'logger' | 'fatal' | 'metrics' | 'renderMetrics'

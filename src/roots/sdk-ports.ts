@@ -1,4 +1,7 @@
-/** A client's real ports. A test cluster's clients use the same ports, but with a different clock and timers. */
+/**
+ * Creates the real implementations of an SDK client's ports, such as its clock and network. A test cluster's clients
+ * use the same ones, but with a different clock and timers.
+ */
 import {
   authorizationOf,
   createClientCredentials,

@@ -87,8 +87,8 @@ export async function runServer(request: ServerRequest): Promise<number> {
 }
 
 /**
- * For a supervised process, the channel to its supervisor and its order. For any other process, whether to watch the
- * parent process.
+ * For a supervised process, the channel to its supervisor and the supervisor's instructions (`order`). For any other
+ * process, whether to watch the parent process.
  */
 type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
 

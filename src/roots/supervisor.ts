@@ -46,7 +46,7 @@ const OWN_TOKEN_MS = 10 * 365 * 86_400_000;
 
 export interface Processes {
   readonly count: number;
-  /** The processes to start: the configured ones, plus surplus ones that still have data. */
+  /** The numbers of the processes to start: the configured ones, plus any beyond `count` that still have data. */
   readonly numbers: readonly number[];
 }
 

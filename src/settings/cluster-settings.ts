@@ -69,7 +69,7 @@ export interface ClusterSettings {
   readonly movesPauseMsMax: number;
   /** How fast a split, merge or placement copies keys. */
   readonly shardsCopyBytesPerSecondMax: number;
-  /** How long a merged shard is kept without slots. */
+  /** How long the shard that a merge has emptied is kept. */
   readonly shardsRetireAfterMs: number;
   /** How long a node must be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
@@ -404,7 +404,10 @@ export function clusterSettingsOf(state: SettingsState): ClusterSettings {
   return known;
 }
 
-/** Cached, because a state is immutable and some callers read the settings for every changed key. */
+/**
+ * The settings of each state. They are cached because a state is immutable, and some callers read the settings for
+ * every changed key.
+ */
 const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
 
 function readSettings({ settings }: SettingsState): ClusterSettings {

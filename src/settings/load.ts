@@ -81,7 +81,7 @@ const STORED_FORMAT = 1;
 const JOIN_TOKEN = /quorate-join-[0-9a-f]{48}/;
 
 const PREFIX = 'QUORATE_';
-/** Variables that have the prefix but aren't settings. */
+/** Environment variables that start with `QUORATE_` but aren't node settings. */
 const OTHER_VARIABLES = new Set([
   JOIN_TOKEN_VARIABLE,
   'QUORATE_CONFIG',
@@ -172,7 +172,10 @@ export function dataDirectoryOf(sources: Omit<SettingsSources, 'stored'>): strin
   return typeof value === 'string' && value !== '' ? value : nodeSettingsSchema.parse({}).data;
 }
 
-/** An in-memory node has no stored settings, because anything in a data directory belongs to another node. */
+/**
+ * Whether to use the settings stored in the data directory. An in-memory node doesn't, because anything in that
+ * directory belongs to another node.
+ */
 export function hasStoredSettings(sources: Omit<SettingsSources, 'stored'>): boolean {
   return givenValue('storage', sources) !== 'memory';
 }

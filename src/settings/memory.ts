@@ -19,12 +19,16 @@ const FIXED_BYTES = 64 * MIB;
 const GROWING_RATIO = 1 / 16;
 
 /**
- * Bounds for the log's journal. Its entries also stay in memory until they are drained, and LevelDB's buffers grow with
- * it. Together they use up to twice the journal's size.
+ * Bounds for the size of the log's journal file. The journal's entries also stay in memory until they are moved to
+ * LevelDB, and LevelDB's buffers grow with the journal. The entries and buffers together use up to twice the journal's
+ * size.
  */
 const JOURNAL_BYTES_MIN = 2 * MIB;
 const JOURNAL_BYTES_MAX = 16 * MIB;
-/** The journal's share of the divided memory. `tight` applies below `GARBAGE_FREE_FROM_BYTES`. */
+/**
+ * The journal's share of the memory that is divided up here. `tight` applies if `memory.max` is below
+ * `GARBAGE_FREE_FROM_BYTES`.
+ */
 const JOURNAL_SHARE = { tight: 1 / 32, ample: 1 / 8 };
 /**
  * Bounds for a group's recent log entries, which are kept in memory so that they can be sent without a disk read. At
@@ -40,7 +44,10 @@ const INFLIGHT_BYTES_MIN = 8 * MIB;
  */
 const INPUT_BYTES_MAX = 256 * MIB;
 
-/** At or above this `memory.max`, garbage fits into the additional 15%, so V8 keeps its default settings. */
+/**
+ * At or above this `memory.max`, garbage fits into the additional 15%, so V8's young generation and dead buffers aren't
+ * limited.
+ */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
 /**

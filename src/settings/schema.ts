@@ -289,7 +289,7 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(0)
         .default(512 * MIB),
-      /** Size of a file that is deleted when the disk is full. */
+      /** The size of the ballast file, which is deleted to free space when the disk is full. */
       ballastBytes: z
         .int()
         .min(0)
@@ -324,7 +324,10 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(KIB)
         .default(32 * MIB),
-      /** A client that stays above this limit for ten seconds is disconnected, too. */
+      /**
+       * A lower limit than `outputBytesMax` on unread replies. A client that stays above it for ten seconds is
+       * disconnected.
+       */
       outputSoftBytesMax: z
         .int()
         .min(KIB)

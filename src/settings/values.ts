@@ -15,7 +15,7 @@ interface Unit {
   readonly expected: string;
 }
 
-/** Keyed by the argument's name in `--help`. */
+/** The parsers for numbers with units, keyed by the name of a flag's argument in `--help`. */
 const UNITS: Readonly<Record<string, Unit>> = {
   BYTES: { parse: parseByteSize, expected: 'a whole number of bytes, or a size such as 64MiB' },
   MS: {
@@ -24,7 +24,7 @@ const UNITS: Readonly<Record<string, Unit>> = {
   },
 };
 
-/** Whether the number can have a unit. If so, it can also be a string in quorate.yaml. */
+/** Whether the setting's value can have a unit. If so, it can also be a string in quorate.yaml. */
 export function takesUnit(name: SettingName): boolean {
   return SETTINGS[name].argument in UNITS;
 }

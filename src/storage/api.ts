@@ -197,7 +197,7 @@ export interface CheckpointStore {
   /**
    * Writes a checkpoint incrementally, interleaved with other work. It writes a temporary file, fsyncs it, renames it,
    * and fsyncs the directory. `pace` (default: `full`) is called before each step. The pace is ignored once clients
-   * have overwritten much of the source. The checkpoint keeps the old values in memory, so a slow checkpoint could then
+   * have overwritten much of the source, because the old values stay in memory until the checkpoint finishes and could
    * block writes.
    */
   write(

@@ -14,9 +14,9 @@ export interface Domain {
   /** The label. Empty for the root, which contains all nodes. */
   readonly name: string;
   readonly subdomains: Domain[];
-  /** Nodes that accept replicas and have no narrower label. */
+  /** The nodes that accept replicas and belong directly to this domain rather than to a subdomain. */
   readonly nodes: number[];
-  /** Number of nodes that accept replicas, including narrower domains. */
+  /** The number of nodes that accept replicas, including those in subdomains. */
   acceptingNodes: number;
   /** Number of direct subdomains and nodes that accept replicas. */
   acceptingParts: number;
@@ -60,7 +60,7 @@ export class FailureDomains {
     return this.paths[node] as Domain[];
   }
 
-  /** How much `node` shares with `others`. */
+  /** Returns the sharing of a replica on `node`, if the shard's other replicas are on the nodes `others`. */
   sharing(others: readonly number[], node: number): number {
     const path = this.paths[node] as Domain[];
     let sum = 0;
@@ -276,9 +276,10 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
 }
 
 /**
- * Returns the minimum and maximum number of a shard's replicas in one part (node or subdomain) of a domain, if the
- * shard has `count` replicas in the domain's cheapest positions. `all` has the sorted costs of all positions in the
- * domain, and `own` has the costs of the part's positions.
+ * Returns the minimum and maximum number of a shard's replicas in one part (node or subdomain) of a domain. It assumes
+ * that the shard has `count` replicas in the domain, placed so that their sharing is minimal. `all` has the sharing
+ * cost of each possible place for a replica in the domain, cheapest first. `own` has the costs of the places in the
+ * part.
  */
 function placesIn(
   own: readonly number[],

@@ -188,7 +188,7 @@ function isNewer(
   node: NodeId,
   isOld: boolean,
 ): boolean {
-  // An implausibly high term would hide all real ones, and would persist across restarts.
+  // An implausibly high term would block all later hints with real terms, and would persist across restarts.
   if (term !== present.term) return term > present.term && !isImplausible(present.term, term);
   if (configurationVersion !== present.configurationVersion) {
     return configurationVersion > present.configurationVersion;

@@ -14,8 +14,8 @@ export const UNEVEN_RATIO = 0.15;
 /** Balancing continues until all levels are this close to 1. */
 export const EVEN_RATIO = 0.1;
 /**
- * After a move, the source node's level must still exceed the level that the receiver had before, by at least `MARGIN`.
- * The required gap grows by `MEASUREMENT_ERROR` times the shard's load, relative to a node's share.
+ * A move must leave the source node's level at least `MARGIN` above the receiver's old level. To allow for noise, the
+ * required gap is increased by `MEASUREMENT_ERROR` times the shard's load divided by the node's share.
  */
 const MARGIN = 0.05;
 const MEASUREMENT_ERROR = 0.1;
@@ -228,8 +228,8 @@ export class LoadSpread {
       if (!this.shares.has(from) || !this.mayReplace(shard, from, to)) continue;
       const there: Relocation = { group: shard.id, add: [to], drop: [from], reason: 'balance' };
       if (this.replicasPerWeight(to) < this.replicasPerWeight(from)) yield [there];
-      // Whether another shard's replica can leave `to` without canceling the gain. If `to` leads that shard, the
-      // shard's load goes to its next replica.
+      // Whether another shard's replica can be moved off node `to` without canceling the gain from `move`. If `to`
+      // leads that shard, the shard's load goes to the node of its next replica.
       const isHarmless = ({ id: group, leader, nodes, load }: LoadedShard): boolean =>
         leader !== to ||
         this.rated([move, { group, from: to, to: nodes.find((node) => node !== to) ?? from, load }]).gain > 0;

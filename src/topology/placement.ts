@@ -93,7 +93,7 @@ export function planFirstPlacement(
 // the plan balances with the fewest moves that bring each node to its fair share, rounded up or down. All other
 // replicas stay where they are, so once a plan has been executed, there is nothing left to plan.
 //
-// Two replicas are never placed on the same machine, even if that leaves a shard with too few replicas.
+// Two replicas of a shard are never placed on the same machine, even if that leaves the shard with too few replicas.
 //
 // The hash ring (ring.ts) proposes each target from among the nodes that are below their share. Nodes and shards are
 // numbered from 0 here, in id order, so that the result doesn't depend on the input order.
@@ -214,10 +214,10 @@ class Placement {
   }
 
   /**
-   * Moves replicas until no node is above its ceiling or below its floor, as far as that is possible without increasing
-   * any shard's sharing. With `allowed` set to "free moves", only changes that don't make the plan longer are used.
-   * Such a change picks a different target for a replica that moves anyway, or drops a different one of a shard's
-   * replicas.
+   * Moves replicas until no node is above its ceiling or below its floor, as far as that is possible without making any
+   * shard's replicas share more failure domains. With `allowed` set to "free moves", only changes that don't make the
+   * plan longer are used. Such a change picks a different target for a replica that moves anyway, or drops a different
+   * one of a shard's replicas.
    */
   balance(allowed: AllowedMoves): void {
     balance(
@@ -327,8 +327,8 @@ class Placement {
   }
 
   /**
-   * Finds a node that can replace `from` without increasing sharing, and for which `isFound` returns true. Returns -1
-   * if there is none.
+   * Finds a node that can replace `from` without sharing more failure domains with the shard's other replicas, and for
+   * which `isFound` returns true. Returns -1 if there is none.
    */
   private replacement(
     shard: number,
@@ -366,7 +366,10 @@ class Placement {
       : others.every((other) => machines[other] !== machines[node]);
   }
 
-  /** The minimum sharing over accepting nodes on other machines. Infinity if there is no such node. */
+  /**
+   * The lowest sharing (see failure-domains.ts) with `others` among the nodes that accept replicas and are on other
+   * machines. Infinity if there is no such node.
+   */
   private leastSharing(others: readonly number[]): number {
     if (this.machines === null) return this.domains.leastSharing(others);
     const apart = this.acceptingNodes.filter((node) => this.isApart(others, node));
@@ -509,7 +512,9 @@ function placementProblems(
   return problems;
 }
 
-/** Returns the widest domain that has more than one part, skipping domains whose only part is a single subdomain. */
+/**
+ * Descends from `domain` for as long as its only part is a single subdomain, and returns the domain where that ends.
+ */
 function widestWithParts(domain: Domain): Domain {
   const only = domain.subdomains.find(({ acceptingNodes }) => acceptingNodes > 0);
   return domain.acceptingParts === 1 && only !== undefined ? widestWithParts(only) : domain;

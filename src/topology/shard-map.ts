@@ -38,7 +38,7 @@ export interface ReplicaEntry {
 
 export interface ShardEntry extends SlotRange {
   readonly id: GroupId;
-  /** See `Ownership.epoch`. Defaults to 0. */
+  /** The map version at which the shard's current ownership of keys took effect (`Ownership.epoch`). Defaults to 0. */
   readonly epoch?: MapVersion;
   /** The preferred leader comes first. */
   readonly replicas: readonly ReplicaEntry[];

@@ -20,11 +20,11 @@ const OPTIONS = {
   maxFileSize: 4 * 1024 * 1024,
   /** A read searches one block. Keys are hashed, so a larger block wouldn't improve locality. */
   blockSize: 2048,
-  /** The OS page cache does the caching. */
+  /** LevelDB's own cache is small, because the OS page cache does the caching. */
   cacheSize: 1024 * 1024,
 } as const;
 
-/** Returns a function that opens disks with at most this many open files. */
+/** Returns a function that opens a `ColdDisk`. Each one keeps at most `maxOpenFiles` files open. */
 export function levelColdDisks(maxOpenFiles: number): OpenColdDisk {
   return (directory) => new LevelColdDisk(directory, Math.floor(maxOpenFiles));
 }

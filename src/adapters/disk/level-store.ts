@@ -44,8 +44,8 @@ const SCAN_STEP_BYTES = 1024 * 1024;
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Returns the store opener and the sizes for a log whose journal has `journalBytes`. See
- * docs/decisions/0098-journal-and-generations.md for the terms.
+ * Returns the function that opens the log's LevelDB stores, and the log's sizes, for a journal file of `journalBytes`
+ * (docs/decisions/0098-journal-and-generations.md).
  *
  * A drain moves data from the journal into LevelDB. Under load, one drain is enough to fill LevelDB's write buffer, so
  * the buffer never holds the data of two drains. A generation (one LevelDB database of entries) stays below 100 MiB,
@@ -98,8 +98,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
 }
 
 /**
- * The batch methods that classic-level implements for abstract-level. Unlike the public methods, they still work after
- * the batch has been written.
+ * The private methods of a classic-level batch. Unlike the public methods, which come from abstract-level, they still
+ * work after the batch has been written.
  */
 interface NativeBatch {
   _put(key: Uint8Array, value: Uint8Array): void;

@@ -111,7 +111,7 @@ export function loadFastCompressor(): Compressor {
         const plain = block === null ? null : native.uncompressSync(block);
         if (plain?.length === plainBytes) return new Uint8Array(plain.buffer, plain.byteOffset, plain.length);
       } catch {
-        // The call below reports what is wrong with the block.
+        // `lz4Compressor.decompress` reports what is wrong with the block.
       }
       return lz4Compressor.decompress(packed, plainBytes);
     },

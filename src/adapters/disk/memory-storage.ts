@@ -328,8 +328,9 @@ function missing(path: string): Error {
 }
 
 /**
- * The cold tier's disk for `--storage memory`. Such a node rejects requests to set a rule with `max-disk`. The cluster
- * may have such a rule anyway, and the node then needs a cold tier to apply the same log as the other replicas.
+ * The cold tier's disk for `--storage memory`. An in-memory node rejects requests to set a prefix rule with `max-disk`,
+ * but its cluster may have such a rule anyway. The node then needs a cold tier, so that it can apply the same log as
+ * the other replicas.
  */
 function createMemoryColdDisk(): ColdDisk {
   /** Keyed by hex strings, which sort in the same order as the bytes. */

@@ -1,9 +1,9 @@
 /**
  * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to control calls. `Admin`
- * has its own method names for administrative requests, and also exposes some of `Control`'s calls.
+ * has one method for each action of the `manage` call, and also exposes some of `Control`'s calls.
  *
- * A failure's reason is sent in the `quorate-reason` metadata entry. It comes with the closest gRPC status, for tools
- * that only understand those.
+ * A failure's reason is sent in the `quorate-reason` metadata entry. The call also gets the closest gRPC status code,
+ * for tools that don't read that entry.
  */
 import type { MessageType } from '../../base/protobuf/index.js';
 import {

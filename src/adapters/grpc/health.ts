@@ -73,7 +73,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
   };
 }
 
-/** `serve` gets the service name from the request. */
+/** Returns the path and handler of a health method. The handler calls `serve` with the service name in the request. */
 function methodOf(
   method: string,
   serve: (call: ServerCall, name: string) => (() => void) | void,

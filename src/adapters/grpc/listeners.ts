@@ -52,7 +52,7 @@ export const LOGIN_MS = 30_000;
 /** How many times a connection's login is checked within the login timeout. */
 const LOGIN_CHECKS = 6;
 
-/** Each node has one connection to every node that it calls, and calls are rare. */
+/** Limits for the node listener. Each calling node opens only one connection to it, and calls are rare. */
 const NODE_CONNECTIONS_MAX = 1024;
 const NODE_STREAMS_MAX = 256;
 /** How long in-flight calls from other nodes have to finish when the listener closes. */
@@ -343,7 +343,7 @@ export function acceptGrpcConnections(
   };
 }
 
-/** The name is the same for a TCP socket and the TLS socket that wraps it. */
+/** Returns the client's address and port, which are the same for a TCP socket and the TLS socket that wraps it. */
 function peerName(socket: Socket): string {
   return `${socket.remoteAddress ?? ''}:${socket.remotePort ?? 0}`;
 }

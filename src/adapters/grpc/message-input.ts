@@ -194,7 +194,7 @@ export class MessageInput implements PartialInput {
     this.budget.release(this);
   }
 
-  // Called by the budget.
+  // Called by the input budget.
 
   get isBlockedByNode(): boolean {
     return this.isPaused || this.cancelInflation !== null;

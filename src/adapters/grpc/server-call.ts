@@ -30,8 +30,8 @@ export type Method = (call: ServerCall) => void;
 export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) => void;
 
 /**
- * State shared by one connection's calls. To release memory, a call passes a negative number to the `count…` methods.
- * Exceeding a limit closes the connection.
+ * State shared by one connection's calls. A call reports the memory that it holds through the `count…` methods, and
+ * passes a negative number when it frees that memory. Exceeding a limit closes the connection.
  */
 export interface CallConnection {
   readonly caller: Caller;
@@ -45,7 +45,8 @@ export interface CallConnection {
   /** Counts calls without a login, and the bytes that they hold. */
   countAnonymous(bytes: number, calls: number): void;
   /**
-   * Counts an action that costs the server more than the client, such as abandoning a call while its work continues.
+   * Charges the connection's rate limit for an action that costs the server more than the client, such as abandoning a
+   * call while its work continues.
    */
   spend(): void;
   cutOff(reason: 'output_limit'): void;
@@ -174,7 +175,7 @@ export class ServerCall implements MessageReceiver {
     this.call.sendStatus({ code, details: message && Buffer.from(message).toString(), metadata });
   }
 
-  // Called by the input.
+  // Called by the `MessageInput`.
 
   get encoding(): string {
     return this.header('grpc-encoding');
@@ -214,7 +215,8 @@ export class ServerCall implements MessageReceiver {
     this.input.stop();
     this.countOutput(-this.queuedBytes);
     this.releaseAnonymous();
-    // Expired calls count as resets. Otherwise, a client could use short deadlines to bypass the rate limit on resets.
+    // A call that closes unfinished counts toward the rate limit on stream resets, even if its deadline expired.
+    // Otherwise, a client could use short deadlines to bypass that limit.
     if (!this.isFinished) this.connection.spend();
     this.handler?.onClose();
   }

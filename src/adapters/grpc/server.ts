@@ -45,7 +45,7 @@ const WINDOWS_BEFORE_LOGIN_BYTES = 256 * KIB;
 /** Limits on the headers, requests and unread responses of calls without a login, per connection and per server. */
 export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
 export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
-/** The object overhead of an open call, which counts toward the server's total. */
+/** The object overhead of an open call. For a call without a login, it counts toward the per-server limit. */
 const CALL_BYTES = 4 * KIB;
 /** A token bucket for abandoned calls and SETTINGS frames: its size and refill rate. */
 const ALLOWANCE_MAX = 1000;
@@ -258,7 +258,8 @@ function countTrailers(trailers: IncomingHttpHeaders): void {
 }
 
 /**
- * Passes grpc-js only the headers that it uses, because it would allocate a buffer for every comma in a binary header.
+ * Returns only the headers that grpc-js uses. Given a binary header, grpc-js would allocate a buffer for every comma in
+ * it.
  */
 function headersForLibrary(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const { ':path': path, 'content-type': type, 'grpc-timeout': timeout } = headers;

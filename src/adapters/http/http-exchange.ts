@@ -69,8 +69,8 @@ export class HttpExchange implements HttpRequest {
     const { input } = this.deps;
     if (request.destroyed) return done('OVERLOADED');
     if (Number(this.header('content-length')) > bytesMax) return done('TOO_LARGE');
-    // Copy the chunks instead of keeping them. A client may send one chunk per byte, and each uses hundreds of bytes of
-    // memory.
+    // Copy the chunks instead of keeping them. A client may send one byte per chunk, and each chunk object uses
+    // hundreds of bytes of memory.
     const body = new ByteWriter();
     const finish = (outcome: Parameters<typeof done>[0]): void => {
       request.off('data', onData).off('end', onEnd).off('close', sender.refuseInput).resume();

@@ -98,7 +98,7 @@ function listen(
       if (--client.openCount === 0) connections.endRequest(socket);
     });
     const serve = (): void => handle(exchange, (answer) => exchange.answer(answer));
-    // A response gets the socket once the previous response has been sent.
+    // Node.js gives a pipelined response its socket only once the previous response has been sent.
     if (response.socket !== null) serve();
     else response.once('socket', () => process.nextTick(serve));
   });
@@ -126,14 +126,14 @@ function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakS
     socket.on('error', () => undefined); // 'close' follows
     begin(socket);
   });
-  // The HTTP server starts enforcing its timeouts on this event.
+  // The HTTP server starts enforcing its timeouts on 'listening', but never listens itself, so forward the event.
   listener.once('listening', () => server.emit('listening'));
   return listener;
 }
 
 /**
- * This fraction of the connection limit is reserved for connections without a login. Every connection starts without
- * one, so with no reserve, each new connection would close the previous one before it could log in.
+ * This fraction of the connection limit is reserved for connections that haven't logged in. Without the reserve, at the
+ * limit each new connection would evict the previous new one before that one could log in.
  */
 const NEWCOMER_SHARE = 1 / 16;
 

@@ -1,6 +1,7 @@
 /**
- * Holds a server's keys, decides what it offers in a handshake, and reports rejections. It doesn't use sockets:
- * socket-authenticator.ts adds those, and the simulator adds its own network.
+ * Holds a server's keys (the cluster secret and its join token), decides what it offers in the handshake between nodes,
+ * and reports rejections. It doesn't use sockets: socket-authenticator.ts adds those, and the simulator adds its own
+ * network.
  */
 import { readFileSync } from 'node:fs';
 import type { MetricsRegistry, MonoMs } from '../../base/index.js';
@@ -110,8 +111,8 @@ export abstract class Keyring implements NodeAuthenticator {
     const side = this.side(address, isFetch, this.isOpen(isCertified));
     const outcome = yield* dialerHandshake(side, send);
     this.refusedAt.delete(address);
-    // Don't report a fetch that fails with `other_cluster`. Right after `init`, some members don't know about the new
-    // cluster yet.
+    // Don't report `other_cluster` if this dial was to fetch the cluster secret. Right after `quorate init`, some
+    // members don't know about the new cluster yet.
     if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
     if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
     this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });

@@ -184,8 +184,8 @@ function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
  */
 const SEGMENT_BYTES = 132 * 1024;
 /**
- * How many unsent bytes the socket may hold, which is one piece of a large frame. With more, small frames would wait
- * longer.
+ * How many unsent bytes the socket may hold. It is the size of one piece of a large frame. With more, small frames
+ * would wait longer.
  */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
 /** Free segments to keep for later turns (2 MiB). */

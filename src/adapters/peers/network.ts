@@ -471,9 +471,9 @@ const ABSENT_BACKOFF_MS_MAX = 10_000;
 const STABLE_MS = 1000;
 
 /**
- * Returns the bytes that count toward a channel's queue limit. Frames from `sendLarge` don't count. Forward frames
- * count toward the forward channel only when they are in the outbox's `large` lane. `PIECE_BYTES_MAX` is then added for
- * the small frames that are queued ahead of them.
+ * Returns the bytes in the outbox that count toward a channel's queue limit. Frames from `sendLarge` don't count. For
+ * the forward channel, only frames in the outbox's `large` lane count. If there are any, `PIECE_BYTES_MAX` is added to
+ * allow for the small frames that are queued ahead of them.
  */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
@@ -501,7 +501,7 @@ export interface LinkDeps {
   malformed(from: string, text: string): void;
   /** Called when the link fails because one node rejects the other's certificate. */
   untrusted(link: PeerLink, address: string, text: string): void;
-  /** Called when the node has restarted, so its other connections are stale. */
+  /** Called when the other node has restarted. Its connections on all links but `except` are then stale. */
   onRestart(node: NodeId, except: PeerLink): void;
 }
 
@@ -621,14 +621,14 @@ class PeerLink {
     this.hasReportedEnd = false;
     this.absentSinceMs = null;
     if (this.out === null) {
-      // The node is up, so connect immediately. The response to its first request needs the outgoing connection.
+      // The other node is up, so connect immediately. The response to its first request needs the outgoing connection.
       this.clearRetry();
       this.attempts = 0;
     }
     this.keepOpen();
   }
 
-  /** Called when the node has restarted. Closes the connections to its previous process. */
+  /** Called when the other node has restarted. Closes the connections to its previous process. */
   onRestart(): void {
     if (this.up || this.incoming !== null) this.breakLink();
     else if (this.cancelRetry !== null) {

@@ -13,8 +13,8 @@ const RETRY_MS = 250;
 
 export interface Autogroup {
   /**
-   * The priority of the session that this process leads. Null if it isn't a session leader or the system has no
-   * autogroups.
+   * The nice value of the Unix session that this process leads. Null if it isn't a session leader or the system has no
+   * autogroups (see sched(7)).
    */
   nice(): number | null;
   /** Throws if the kernel temporarily rejects the change. */
@@ -86,7 +86,7 @@ const HELPERS = 1 + 4;
  */
 export function lowerHelperPriority(): void {
   const options = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ');
-  if (autogroup.nice() === null || /--v8[-_]pool/.test(options)) return; // the number of helpers is unknown
+  if (autogroup.nice() === null || /--v8[-_]pool/.test(options)) return; // no autogroup, or an unknown helper count
   try {
     const threads = readdirSync('/proc/self/task').map(Number);
     for (const thread of inOrderOfStart(threads, process.pid).slice(1, 1 + HELPERS))

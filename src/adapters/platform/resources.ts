@@ -85,13 +85,13 @@ export function readProcessStats(): ProcessStats {
 // files and peer connections, and clients share the rest (admission.ts).
 
 /**
- * The minimum number of reserved descriptors. It is enough for a node without clients: the program, log, checkpoints,
- * listeners, and links to a few dozen nodes.
+ * The base number of reserved descriptors. It is enough for a node without clients: the program, log, checkpoints,
+ * listeners, and links to a few dozen nodes. At most half of the open file limit is ever reserved.
  */
 const RESERVED_MIN = 256;
 /** This fraction of the limit is reserved in addition to `RESERVED_MIN`, for clusters with many nodes. */
 const RESERVED_RATIO = 1 / 16;
-/** The fractions of the reserved descriptors that go to a store's files and to HTTP connections. */
+/** The fractions of the reserved descriptors that go to a LevelDB database's files and to HTTP connections. */
 const STORE_RATIO = 1 / 2;
 const HTTP_RATIO = 1 / 4;
 const STORE_FILES_MAX = 1000;

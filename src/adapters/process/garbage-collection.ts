@@ -38,7 +38,10 @@ const PRESSURE_BYTES = 64 * 1024 * 1024;
 /** A marking cycle costs a few milliseconds, so there is at most one per interval. */
 const PAUSE_MS = 500;
 
-/** Decides when marking is due, based on how much buffers have grown from their lowest size since the last marking. */
+/**
+ * Decides when V8 should start marking. It compares the total size of all buffers with the lowest total since the last
+ * marking.
+ */
 export class BufferGrowth {
   private leastBytes = Infinity;
   private triggeredAtBytes = 0;

@@ -4,7 +4,7 @@ import { decodeBareValue, decodeEntry, EntryKind, hasEnvelope } from '../../code
 import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';
 
 export interface DecodedSdkValue {
-  /** `nothing` is a cached miss, and `lease` is the placeholder of a running loader. */
+  /** `nothing` is a cached miss. `lease` is the placeholder that a client stores while it loads the value. */
   readonly kind: 'value' | 'nothing' | 'lease';
   readonly hasEnvelope: boolean;
   /** The name of the value's codec. Empty if the value has no envelope (codec/cache/stored-value.ts). */

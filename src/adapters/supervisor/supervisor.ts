@@ -100,8 +100,8 @@ export class Supervisor {
   }
 
   /**
-   * HTTP always goes to the same process, so that metrics stay comparable. Other connections are distributed
-   * round-robin.
+   * Passes a connection to a process. HTTP goes to the first process that can serve it, so that successive metric
+   * scrapes are comparable. Other connections go round-robin to the processes with the smallest backlog.
    */
   onConnection(socket: Socket, listener: number): void {
     const all = this.phase === 'serving' ? this.slots.flatMap(({ running }) => running ?? []) : [];

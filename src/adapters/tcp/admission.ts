@@ -30,8 +30,8 @@ export class SocketAllowLists implements AllowLists {
   /** Returns whether a new connection is allowed, and closes it if not. */
   admit(listener: ListenerKind, socket: Socket): boolean {
     if (!this.check(listener, socket)) return false;
-    // Peer connections aren't tracked, so a new allow list doesn't close them. The cluster needs them to correct a
-    // mistake in the list.
+    // Peer connections aren't tracked, so a new allow list doesn't close them. If the list is wrong, the cluster needs
+    // those connections to replicate the correction.
     if (listener === 'peer') return true;
     this.open.set(socket, listener);
     socket.once('close', () => this.open.delete(socket));

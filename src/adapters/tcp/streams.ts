@@ -134,7 +134,10 @@ class TcpStream implements ByteStream {
   }
 }
 
-/** Holds copies of received data. Each connection may keep one such copy alive, and with it one slab. */
+/**
+ * Allocates copies of received data from shared buffers (slabs). Each connection may keep one copy alive, which keeps
+ * that copy's whole slab in memory.
+ */
 const slab = new Slab();
 
 // Reads and writes a TCP socket without going through Node's stream classes. For each read, Node allocates 64 KiB and

@@ -151,7 +151,7 @@ export const LEASE_MS = 10_000;
 interface ClientTrace {
   untilMs: MonoMs;
   commands: TracedCommand[];
-  /** The number of commands that have started since the last fetch. */
+  /** The number of commands that have started since `traceClient` last fetched this trace. */
   begun: number;
 }
 

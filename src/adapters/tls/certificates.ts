@@ -106,12 +106,12 @@ export class Certificates {
     const { path, authorities } = this.loaded;
     const ownMs = expiryMsOf(path.certificates);
     if (path.isTrusted || authorities.length === 0) return ownMs;
-    // This process's own chain doesn't end in the CA file, so the file is only used to verify the other side. That
-    // works until the last of its roots expires.
+    // This process's own certificate doesn't chain to a root in the CA file, so that file is only used to verify the
+    // other side. Verification works until the last root in the file expires.
     return Math.min(ownMs, Math.max(...authorities.filter(isRoot).map((root) => expiryMsOf([root]))));
   }
 
-  /** Returns the problems if the files can't be used. */
+  /** Reads and checks the files. Returns their problems instead if they can't be used. */
   private read(): Usable | readonly string[] {
     const read = readCertificateFiles(this.files, this.wallMs());
     if (!read.ok) return read.problems;

@@ -17,7 +17,7 @@ import { createChannelCredentials, serverNameOf, type CallTls } from './client-t
 import type { PeerTls } from './peer-dialer.js';
 import { TLS_ONLY, TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
-/** Null means that the listener doesn't use TLS. */
+/** The TLS setup for each of a node's listeners and outgoing connections. Null means that TLS isn't used there. */
 export interface NodeTls {
   readonly grpc: Protect | null;
   readonly http: Protect | null;

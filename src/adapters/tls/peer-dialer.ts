@@ -20,8 +20,8 @@ export interface PeerTls {
 export interface Dialed {
   readonly socket: Socket;
   /**
-   * If true, nothing may be sent before the socket's `secureConnect` event, because the other side isn't verified until
-   * then.
+   * Whether the socket uses TLS. If so, nothing may be sent before its `secureConnect` event, because the other side
+   * isn't verified until then.
    */
   readonly isSecure: boolean;
 }

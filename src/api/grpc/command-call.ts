@@ -81,7 +81,7 @@ export class CommandCall implements CallCounts {
   key: Uint8Array = EMPTY_BYTES;
   keyAt = 0;
   isWrite = false;
-  /** True if the client chose the shard by a key other than `key`. Such a call must not be submitted. */
+  /** True if the client routed the call by a key other than its first key. Such a call must not be submitted. */
   isMisrouted = false;
   /** The slot of the first key, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
@@ -328,8 +328,8 @@ function notCallableText({ name, id, categories }: Command): string {
  * Whether the error is the command's own reply. Other errors concern the cluster, and clients may retry some of them.
  */
 function isReply(error: KvError): boolean {
-  // A lost reply counts as the command's own reply. If it were reported as a failure, the SDK would retry until its
-  // deadline.
+  // `replyNotKept` means that the write ran, but its session didn't keep the reply. It counts as the command's own
+  // reply, because the SDK would retry a failure until its deadline.
   return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REFUSALS[error]?.reason);
 }
 

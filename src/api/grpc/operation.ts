@@ -148,7 +148,8 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
 }
 
 /**
- * Only the shard that applied a write can recognize a retry, and a cross-shard transaction has no single such shard.
+ * Rejects a cross-shard write that uses a session. Only the shard that applied a write can recognize a retry, and a
+ * cross-shard transaction has no single such shard.
  */
 export const SESSION_ACROSS_SHARDS: Refusal = {
   reason: 'SEVERAL_SHARDS',

@@ -145,8 +145,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
   /**
-   * The shard of the latest operation since the last response. The SDK sends each shard's operations together, so this
-   * saves most leader lookups.
+   * The shard of the latest operation since the last response. Its leader needn't be looked up again for the next
+   * operation. That saves most lookups, because the SDK sends each shard's operations together.
    */
   private lastShard = NO_SHARD;
 
@@ -395,8 +395,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    // A misrouted call has no encoded command, so it skips this check. A request to resolve it gets the same result as
-    // its first attempt did.
+    // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. A misrouted
+    // generic call skips this check, because it has no encoded command. Resolving it gives the same result as its first
+    // attempt.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? routingRefusal(header, directory) : null;
     const map = directory.map();
@@ -504,7 +505,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
-    // A short reply is always sent, because it takes no more space than the error that would replace it.
+    // A generic call's short reply is sent even if the client has too many unread results, because an error would take
+    // as much space.
     const isShortReply = call !== null && valueBytes <= MESSAGE_MARGIN_BYTES;
     if (isTooLarge || (!isShortReply && this.hasNoRoomFor(valueBytes))) {
       // A write still succeeds, without its value. Returning an error would imply that the write had no effect.

@@ -83,7 +83,7 @@ const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0)
 const BACKSLASH = 0x5c;
 const STAR = 0x2a;
 
-/** Permissions and quotas are checked per key, so a transaction without keys would bypass them. */
+/** Rejects a transaction without keys, which would bypass permissions and quotas because they are checked per key. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const EMPTY_SCAN = invalid(`a scan needs first_slot < end_slot <= ${SLOT_COUNT}, and cursor < end_cursor`);
 const NO_READ = invalid('a transaction with is_read can contain only gets, and cannot have a writer');
@@ -165,7 +165,7 @@ export class ShardOperation {
     const reader = new ByteReader(bytes, start, end);
     const tag = reader.u8();
     const isTransaction = this.kind === OperationKind.transaction;
-    // If the result was too large for the session to store, the transaction must have run.
+    // `replyNotKept` means that the transaction ran, but its session didn't keep the result.
     if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyNotKept) {
       return outcome.succeed(true, null);
     }
@@ -366,8 +366,9 @@ export class ShardOperation {
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    // The results of a cross-shard transaction come from a trial run, so their versions aren't the keys' real versions.
-    // The transaction may also have run across shards because a hand-over has just separated its keys.
+    // Hide the versions if the transaction ran across shards. Its results then come from a trial run, so their versions
+    // aren't the keys' real versions. Check the keys' shards again, because a hand-over may have separated the keys
+    // since the transaction was submitted.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {

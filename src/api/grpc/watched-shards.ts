@@ -10,6 +10,7 @@
  * Terms:
  * - A hand-over's `attempt` is a map version that identifies it. Later hand-overs have higher attempts.
  * - The watch's `epoch` is the map version up to which it has followed hand-overs.
+ * - A shard's `epoch` is the map version at which its current key ownership took effect.
  * - A probe is a number that the client sends to check that it is up to date. A shard returns the number after it has
  *   sent all earlier changes.
  *
@@ -168,7 +169,9 @@ export class WatchedShards {
     return { shards, probe };
   }
 
-  /** Handles a readable shard's response to a read that was submitted after `probe` arrived. */
+  /**
+   * Handles the result of reading a shard for which `isReadable` is true. The read was submitted after `probe` arrived.
+   */
   onResult(shard: WatchedShard, result: Changes, probe: number): void {
     const { status, position, handOver, changes } = result;
     const map = this.deps.map();

@@ -167,8 +167,8 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   }
 
   /**
-   * Rereads each shard whose term has changed, so that watch positions stay in the current term. A position from an
-   * older term would become invalid when an idle shard moves.
+   * Rereads each shard whose Raft term has changed, so that the watches' feed positions stay in the current term. A
+   * position from an older term would become invalid if an idle shard moved to other nodes.
    */
   private followLeaders(): void {
     if (this.byHash.size === 0) return;

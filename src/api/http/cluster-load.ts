@@ -132,7 +132,10 @@ export class ClusterLoad {
   }
 }
 
-/** Samples of different nodes are matched by their age, so that the nodes' clocks don't matter. */
+/**
+ * Combines the nodes' samples into the cluster's load. Samples are matched by their age, so that the nodes' clocks
+ * don't matter.
+ */
 function loadOf(members: readonly NodeId[], answers: readonly Answer[], nowMs: number, stepMs: number) {
   const all = answers.map((answer, i) => ({ id: members[i] as NodeId, answer }));
   const answered = all.flatMap(({ id, answer }) => (QuorateError.is(answer) ? [] : [{ id, ...answer }]));

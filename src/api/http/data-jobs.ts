@@ -20,10 +20,13 @@ import type { HttpJob } from './jobs.js';
 /** The timeout of each call for the support bundle, which must not wait long for a node that is down. */
 const BUNDLE_CALL_MS = 5_000;
 const LOG_PROGRESS_MS = 10_000;
-/** The placeholder for the backup in the command that `quorate status` suggests for an unfinished restore. */
+/**
+ * If a restore is unfinished, `quorate status` suggests a command. This placeholder stands for the backup's location in
+ * that command.
+ */
 const RESTORED = 'UNPACKED_ARCHIVE';
 
-/** Jobs copy bytes, and never encode or decode the values of a namespace. */
+/** A stub for the SDK's value formats. Jobs copy raw bytes, so they never encode or decode values. */
 const unused = (): never => {
   throw new QuorateError('INTERNAL', 'jobs do not support value formats');
 };
@@ -153,7 +156,7 @@ function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
   return new AdminClient(ports, timeoutMs);
 }
 
-/** Logs every note, and periodically logs the progress. */
+/** Returns a progress callback that logs every note immediately, and other progress periodically. */
 function logOf(job: HttpJob): OnProgress {
   const { clock } = job.caller.deps;
   let loggedMs = clock.monoMs();

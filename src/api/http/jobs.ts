@@ -166,8 +166,9 @@ export class HttpJob {
   };
 
   /**
-   * Returns the handler for a control call. A call that releases the job's checkpoint or logs is made as the node, not
-   * as the user, because the user's login ends when the client disconnects.
+   * Returns the handler for a control call to the node at `address`. With `isRelease`, the call releases a checkpoint
+   * or Raft logs that were kept for a backup. Such a call is made as this node, because the user's login ends when the
+   * client disconnects.
    */
   private handlerAt(address: string, isRelease: boolean): ControlHandler {
     const { deps, session } = this.caller;
@@ -219,7 +220,7 @@ export class HttpJob {
     this.logger.info('job progress', { note: line });
   }
 
-  /** After the client has disconnected, this sleeps only long enough to keep a loop from spinning. */
+  /** Sleeps for `ms`. After the client has disconnected, it sleeps only long enough to keep a loop from spinning. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {

@@ -26,8 +26,8 @@ export function clientRefusal(request: HttpRequest, { mode, lacksCertificates }:
 
 /**
  * Protects against cross-site request forgery. Browsers report which page made a request in the `Sec-Fetch-Site` and
- * `Origin` headers, and other clients send neither. Over plain HTTP, a browser sends only `Origin`. It must then match
- * `Host`, or be listed in `httpHosts` if a reverse proxy rewrites `Host`.
+ * `Origin` headers, and other clients send neither. Over plain HTTP, a browser sends only `Origin`. That header must
+ * then match `Host`, or be listed in `httpHosts` if a reverse proxy rewrites `Host`.
  */
 export function originRefusal(request: HttpRequest, { origins }: ApiExposure): string {
   const refusal = 'cross-origin requests to this API are not allowed';

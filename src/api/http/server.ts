@@ -169,7 +169,8 @@ export class HttpApi {
     const { limits } = this.deps;
     if (route.body === undefined || route.body === 'file') return {};
     if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
-    // An HTML form can't send this content type, and a cross-origin script would need a CORS preflight.
+    // Requiring JSON protects against cross-site requests. An HTML form can't send this content type, and a
+    // cross-origin script would need a CORS preflight.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
       throw invalidArgument('expected the header Content-Type: application/json');
     const bytes = await (route.id === 'batch' || route.id === 'call'

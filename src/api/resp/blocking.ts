@@ -162,8 +162,8 @@ interface Round {
 /**
  * Returns what the command waits for if it needs a `Waiter`, and otherwise null. Any command that may block needs a
  * `Waiter`. So do these commands if their keys are in multiple shards:
- * - LMPOP and ZMPOP, because a transaction couldn't put their elements back.
- * - XREAD on a listener that isn't atomic.
+ * - LMPOP and ZMPOP, because a transaction couldn't put the popped elements back if the client disconnected.
+ * - XREAD on a listener that doesn't run cross-shard commands atomically.
  *
  * @throws ArgumentError
  */
@@ -216,8 +216,8 @@ export class Waiter implements ResultSink, TicketHolder {
   private routingVersion = -1;
   /**
    * True if the client was already waiting, and the look in flight was sent because of a new shard map. Such a look
-   * only waits until the shards serve the keys again, and doesn't lead to a try. The shards' leaders then wake the
-   * clients in order.
+   * only waits until the shards serve the keys again, and doesn't lead to a try. The client parks instead, so that the
+   * shards' leaders wake the waiting clients in order.
    */
   private isFollowingKeys = false;
   private round: Round | null = null;
@@ -231,7 +231,7 @@ export class Waiter implements ResultSink, TicketHolder {
   constructor(
     private readonly deps: BlockingDeps,
     private readonly owner: WaiterOwner,
-    /** The pending counts, which all of the connection's waiters use in succession. */
+    /** The gateway's counts of pending requests. A connection's waiters reuse this object, one after another. */
     readonly unanswered: PendingCounts,
     private readonly command: Command,
     args: Arguments,
@@ -494,8 +494,8 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   /**
-   * Handles a new shard map. The keys may have moved. Or a shard that rejected the ticket while it was sealed for a
-   * hand-over may now accept it.
+   * Handles a new shard map. The keys may have moved, or a shard that rejected a ticket during a hand-over may now
+   * accept it.
    */
   onMap(): void {
     if (this.isOver || this.ending !== undefined || this.round?.kind === 'try') return;

@@ -171,8 +171,8 @@ export class ClientAccess implements Client, ConnectionLogin {
         grants.some((grant) => grant[test](bytesOfName(name), 0, name.length, budget)),
       );
     };
-    // The keys that a client tracks aren't known here, so they can't be checked. Closing the connection makes the
-    // client clear its cache.
+    // A client with CLIENT TRACKING is disconnected, which makes it clear its cache. Its tracked keys aren't known
+    // here, so they can't be checked against the new permissions.
     if (tracking !== null) return false;
     if (isMonitor && !grantsFor('monitor').some((grant) => grant.allowsAllKeys(KeyUse.read))) return false;
     if (subscriptions === null) return true;

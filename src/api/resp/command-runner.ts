@@ -52,7 +52,7 @@ import { TransactionBuilder, type TransactionPart } from './transactions/transac
 import type { MonitoringClient } from './monitor-feed.js';
 import { WatchedKeys } from './transactions/client-transaction.js';
 
-/** The row of an unknown command. */
+/** The row (index in the command table) that stands for an unknown command. */
 const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 

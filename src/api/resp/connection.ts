@@ -272,7 +272,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       this.deps.turns.addWork(this.parser.argumentBytes);
       if (parsed === Parsed.oversized) this.runner.refuseOversized();
       else this.runner.run();
-      // Reading the clock would be a large part of the cost of a GET or SET.
+      // Don't time a command that was only passed on to a shard. Reading the clock would be a large part of the cost of
+      // a GET or SET.
       if (!this.runner.wasPassedOn) this.deps.turns.addTime();
     }
   }
@@ -388,8 +389,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * Settles the pops whose replies the stream has passed to the operating system. There is no event for that, so this
-   * is polled.
+   * Marks pops such as LPOP as delivered once the stream has passed their replies to the operating system. There is no
+   * event for that, so this method is called repeatedly.
    */
   private settlePops(): void {
     const { pops, output } = this.runner.replies;
@@ -450,9 +451,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * The size of the replies that are waiting only for the client to read them. It includes the replies that were
-   * dropped for lack of space. Without them, a client that reads nothing might never be disconnected, depending on the
-   * size of the kernel's buffers.
+   * The size of the replies that are waiting only for the client to read them. While the stream is full, it includes
+   * the replies that were dropped for lack of space. If those weren't counted, a client that reads nothing might never
+   * be disconnected, depending on the size of the kernel's buffers.
    */
   private get readyBytes(): number {
     const { output, droppedBytes } = this.runner.replies;

@@ -39,7 +39,7 @@ import type { KeySplitter } from './multi-shard/scatter-gather.js';
 // Validation. A command that fails validation isn't sent to any shard. Most clients pipeline the commands after MULTI
 // without waiting for its reply. So if MULTI is rejected, those commands must not run as if there were no transaction.
 
-/** Redis treats a MONITOR client like a replica. */
+/** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
 const SCRIPTS_DISABLED =
@@ -159,7 +159,9 @@ function sendInParts(c: CommandContext, command: Command, join: Join): void {
   }
 }
 
-/** Encodes one part of the most recently split command. Its keys start at argument `first`. */
+/**
+ * Encodes one part of the command that `splitter` split most recently. The command's keys start at argument `first`.
+ */
 export function encodePart(
   w: ByteWriter,
   command: Command,

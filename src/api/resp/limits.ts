@@ -40,9 +40,9 @@ export const OUTPUT_PIECE_BYTES = 256 * 1024;
 /** How many bytes of a large MGET's values are read at a time. */
 export const PAGE_BYTES = 2 * 1024 * 1024;
 /**
- * The assumed size of a value that hasn't been read yet. If the values that a connection is reading wouldn't fit in its
- * buffer at this size, its next write waits. Otherwise a read whose reply had to be dropped couldn't be resent, because
- * it would see the later write.
+ * The assumed size of a value that hasn't been read yet. A connection's next write waits if its pending reads, at this
+ * size per value, would overflow its reply buffer. A read whose reply doesn't fit is resent later, and must not see
+ * that write.
  */
 export const ASSUMED_VALUE_BYTES = 48 * 1024;
 

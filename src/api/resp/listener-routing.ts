@@ -68,7 +68,8 @@ export class ListenerRouting {
   }
 
   /**
-   * A `forward` listener acts as a single server. Cluster clients query each node, and combine the replies themselves.
+   * The whole cluster for a `forward` listener, which acts as a single server. Only this node for a `moved` listener,
+   * because cluster clients query each node and combine the replies themselves.
    */
   get scope(): Scope {
     return this.mode === 'forward' ? 'cluster' : 'node';

@@ -381,10 +381,9 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Returns the new buffer size for `bytes` bytes. It is normally the next power of two, but never more than the
-   * current argument needs, plus one line. If the argument needs only slightly more than the power of two, the buffer
-   * grows to that size right away. Otherwise an 8 MiB value would be copied once more just because of the few bytes
-   * before it.
+   * Returns the new buffer size for `bytes` bytes. It is normally the next power of two, but is capped at the end of
+   * the current argument plus `LINE_BYTES_MAX`. If that cap is only slightly above the power of two, the buffer grows
+   * to the cap right away. Otherwise an 8 MiB value would be copied once more just because of the few bytes before it.
    */
   private capacityFor(bytes: number): number {
     if (this.bulkLength < 0) return roundUp(bytes);

@@ -387,7 +387,7 @@ class Slots {
   readonly bytes: Uint32Array;
   readonly startMs: Float64Array;
   readonly earlyStart: Uint32Array;
-  /** For a postponed read, this holds the size of its result instead. */
+  /** Where the early reply ends. For a postponed read, this holds the size of its dropped result instead. */
   readonly earlyEnd: Uint32Array;
   /** The number of values that the command reads. */
   readonly values: Uint32Array;

@@ -15,8 +15,8 @@ export const WireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const
 
 const CAPACITY_BYTES = 4096;
 /**
- * A message above this size takes over the writer's buffer instead of being copied. That saves a copy, and the writer
- * doesn't hold on to a large buffer.
+ * For a message above this size, `handOver` gives the caller the writer's buffer instead of a copy. That saves time,
+ * and the writer doesn't hold on to a large buffer.
  */
 const COPIED_BYTES_MAX = 64 * 1024;
 /** Up to this length a loop is faster than a call into the engine. */

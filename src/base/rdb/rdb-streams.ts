@@ -201,8 +201,8 @@ function putRawId(w: ByteWriter, id: Id): void {
 const integerOf = (string: Uint8Array | undefined): bigint => BigInt(wordOf(string));
 
 /**
- * Yields after each element. The elements must come from a stored stream, so that each group's pending entries are in
- * order.
+ * Writes a stream in RDB form, yielding after each element. The elements must come from a stored stream, so that each
+ * group's pending entries are in order.
  */
 export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Generator<undefined, void> {
   let element = elements.next().value ?? [];

@@ -110,7 +110,8 @@ function* pairAndExpiry(value: ValueState): Layout {
 }
 
 /**
- * Reads one packed string in which every `width` items form an element. A third item is the field's expiration time.
+ * Reads one packed string in which every `width` items form an element. With a `width` of 3, the third item is a hash
+ * field's expiration time.
  */
 function packed(itemsOf: (bytes: Uint8Array) => PackedItems, width: 1 | 2 | 3): ValueLayout {
   return function* (value) {

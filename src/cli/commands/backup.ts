@@ -114,8 +114,8 @@ export function bytesPerSecond(text: string): number {
 
 const EVERY_MS_MIN = 1000;
 /**
- * The maximum `--interval`. It is low because the cluster reports an archive as lagging after a few minutes without a
- * cut.
+ * The maximum `--interval` between an archive's cuts. It is low because the cluster reports an archive as lagging after
+ * a few minutes without a cut.
  */
 const INTERVAL_MS_MAX = 60_000;
 
@@ -254,7 +254,7 @@ async function open(
 const MAKE_KEY =
   'use a file that contains a random key on one line; create one with `openssl rand -hex 32 > backup.key`';
 
-/** A shorter secret could be guessed. */
+/** The minimum length of the secret in `--key-file`. A shorter secret could be guessed. */
 const SECRET_LENGTH_MIN = 16;
 
 /** Reads the secret from the `--key-file` file. Returns null if the option wasn't given. */
@@ -266,7 +266,7 @@ function readKeyFile(file: string | undefined): string | null {
   } catch (error) {
     throw QuorateError.is(error) ? new QuorateError(error.code, error.message, { next: MAKE_KEY }) : error;
   }
-  // Bytes that aren't valid UTF-8 would all decode to the same replacement character.
+  // Reject invalid UTF-8. Invalid bytes all decode to the same replacement character, which would weaken the key.
   if (secret.length >= SECRET_LENGTH_MIN && !secret.includes('\ufffd')) return secret;
   const what = `the key in ${file} must be text with at least ${SECRET_LENGTH_MIN} characters`;
   throw new QuorateError('INVALID_ARGUMENT', what, { next: MAKE_KEY });
@@ -363,8 +363,8 @@ async function sleepUntil(run: CommandRun, endMs: number, interrupt: Interrupt):
 }
 
 /**
- * Waits for the work or for Ctrl-C. Uses a new promise each time, because racing against one promise that stays pending
- * for months would keep every result in memory.
+ * Waits for the work or for Ctrl-C. Each call creates its own promise for Ctrl-C. A shared promise could stay pending
+ * for months, and would keep the result of every race in memory.
  */
 async function raceInterrupt(run: CommandRun, work: Promise<unknown>): Promise<void> {
   const interrupt = new Interrupt(run.deps.tty);

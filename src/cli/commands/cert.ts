@@ -1,4 +1,7 @@
-/** `quorate cert`: creates a CA and node and client certificates, for users without their own CA. Works offline. */
+/**
+ * `quorate cert`: creates a certificate authority (CA), and certificates for nodes and clients. It is for users without
+ * their own CA, and works offline.
+ */
 import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
@@ -99,7 +102,7 @@ export function define(cert: Command, { deps }: CommandSetup): void {
     });
 }
 
-/** Includes the date, so that an old and a new CA can be told apart. */
+/** The CA's default name. It includes the date, so that an old and a new CA can be told apart. */
 function defaultName(): string {
   return `Quorate CA ${new Date().toISOString().slice(0, 10)}`;
 }
@@ -132,7 +135,8 @@ function read(file: string): string {
 }
 
 /**
- * Makes the key readable only by the current user. Both files are fully written before either is renamed into place.
+ * Writes a certificate and its key, and returns their paths. Only the current user can read the key. Both files are
+ * fully written before either is renamed into place.
  */
 function write(
   dir: string,

@@ -41,8 +41,8 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
     .option('--nodes <COUNT>', 'size of the temporary cluster, from 3 to 9 (default: 5)')
     .option('--secure', 'enable TLS and users in the temporary cluster')
     .option('--tier', 'keep most keys of the temporary cluster in the cold tier');
-  // Only command-line flags select a running cluster. An address in the environment must not be enough to inject
-  // faults.
+  // Only command-line flags select a running cluster. Otherwise, an address left in an environment variable could send
+  // faults to that cluster by accident.
   const isRunning = (): boolean =>
     ['running', 'endpoint', 'context'].some((name) => chaos.getOptionValueSource(name) === 'cli');
   chaos.hook('preAction', () => {

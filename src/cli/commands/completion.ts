@@ -177,7 +177,8 @@ function choicesOf({ commands, values, flags }: CommandNode): Choice[] {
 }
 
 /**
- * Quotes text for all three shells. They escape apostrophes in single quotes differently, so apostrophes are replaced.
+ * Quotes text for all three shells. Each apostrophe becomes a typographic one (’), because the shells escape
+ * apostrophes differently.
  */
 function quote(text: string): string {
   return `'${text.replaceAll("'", '’')}'`;

@@ -95,7 +95,8 @@ function lossOfReplicas(
 ): Promise<string | null> {
   const copies = Number(value);
   let loss: string | null = null;
-  // Only the cluster knows the replica count that was passed to `init`, which may be lower than the current count.
+  // A reset returns to the replica count that was passed to `init`. The CLI doesn't know that count, so it assumes that
+  // replicas may be lost.
   if (action === 'reset')
     loss = isDefault
       ? null

@@ -107,7 +107,7 @@ function contextName(word: string): string {
   throw new InvalidArgumentError('A name can contain only letters, digits and these characters: . _ -');
 }
 
-/** The next command may run in a different working directory. */
+/** Makes the paths absolute, because the next command may run in a different working directory. */
 function withAbsolutePaths(files: object): Record<string, string> {
   return Object.fromEntries(
     Object.entries(files).flatMap(([name, file]) =>

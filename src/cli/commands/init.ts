@@ -22,7 +22,10 @@ const FIRST_ANSWER_MS = 5_000;
 const RETRY_MS = 250;
 /** A call that has been pending for longer than this has reached a node, because a refused connection fails sooner. */
 const REFUSED_MS = 2_000;
-/** With `--if-needed`, a node waits only this long per request, so that no request outlives the command by much. */
+/**
+ * With `--if-needed`, the longest time that one request makes a node wait for the other nodes. It is short, so that no
+ * request outlives the command by much.
+ */
 const ATTEMPT_MS = 5_000;
 const ATTEMPT_PAUSE_MS = 1_000;
 /** With `--if-needed`, the failures after which the endpoints are checked again. */
@@ -133,7 +136,10 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
   }
 }
 
-/** Retries until a node responds, so that one shell command line can start the servers and create the cluster. */
+/**
+ * Sends the `init` request, and retries until a node responds. That way, one shell command line can start the servers
+ * and create the cluster.
+ */
 class ClusterCreation {
   private readonly beganMs: number;
   private readonly waitMs: number;
@@ -207,7 +213,7 @@ function describeCluster(cluster: InitResponse): string[] {
   ];
 }
 
-/** Listeners that a node doesn't have are left out. */
+/** Formats a node's addresses, leaving out the listeners that it doesn't have. */
 function describeAddresses({ grpc, resp, respMoved, http }: NodeAddresses): string {
   return [
     ['gRPC', grpc],

@@ -419,7 +419,7 @@ function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOpt
   );
 }
 
-/** Returns null if the options don't ask for TLS. */
+/** The TLS files for the source, or null if the options don't ask for TLS. */
 function sourceTlsOf({
   sourceTls,
   sourceTlsCa,

@@ -80,7 +80,7 @@ async function showEvents(run: CommandRun, options: EventsOptions): Promise<void
   if (first.isStale) run.printNote(STALE);
 }
 
-/** Switches to another node if one fails. */
+/** Prints new events as they occur, and switches to another node if one fails. */
 async function followEvents(run: CommandRun, first: EventsResponse, kinds: readonly string[]): Promise<void> {
   const { deps } = run;
   const interrupt = new Interrupt(deps.tty);

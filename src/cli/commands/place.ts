@@ -116,7 +116,7 @@ function keysOfPreset(
   return { database, prefix };
 }
 
-/** Shows the progress while existing keys are moved. */
+/** Changes a placement, and shows the progress while existing keys are moved. */
 async function change(run: CommandRun, request: PlaceRequest): Promise<PlaceResponse> {
   const begun = await place(run, { ...request, noWait: true });
   if (begun.plan === undefined) return begun;

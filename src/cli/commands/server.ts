@@ -57,7 +57,10 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
   });
 }
 
-/** Values stay strings, because settings/ parses flags, environment variables and the file by the same rules. */
+/**
+ * Creates a setting's flag. Its value stays a string, because src/settings parses flags, environment variables and the
+ * settings file by the same rules.
+ */
 function optionOf(name: SettingName): Option {
   const { kind, argument, help } = SETTINGS[name];
   if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, withDefault(name, help));

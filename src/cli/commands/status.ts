@@ -71,8 +71,8 @@ async function showStatus(run: CommandRun): Promise<number> {
 }
 
 /**
- * Shows the status when there is no coordinator, by checking which nodes are up. If no shard is unavailable, this
- * prints the queried node's own status and throws `error`.
+ * Shows the status when there is no coordinator. It checks which nodes are up, and describes the outage. If all shards
+ * are still available, it instead prints the queried node's own status and throws `error`.
  */
 async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
   const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));

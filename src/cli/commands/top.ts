@@ -184,7 +184,7 @@ function msText(ms: number): string {
 }
 
 const KEY_LENGTH_MAX = 40;
-/** Key counts are divided by at least this time span, because a shorter span would inflate the rates. */
+/** The minimum time span for converting a hot key's counts to rates. A shorter span would inflate the rates. */
 const WINDOW_MS_MIN = 1000;
 const SEARCH_CALLS_MAX = 200;
 

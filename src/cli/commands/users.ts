@@ -1,4 +1,6 @@
-/** `quorate user`, `role` and `token`, which share one control call. */
+/**
+ * `quorate user`, `role` and `token`: manage users and their access. All three use the same call of the control API.
+ */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -308,8 +310,8 @@ function ruleWords(text: string): string[] {
 }
 
 /**
- * Converts the options to ACL rules. `--read`, `--write` and `--channel` replace all earlier rules, whereas `--rules`
- * alone adds to them.
+ * Converts the options to ACL rules. With `--read`, `--write` or `--channel`, the result replaces the existing key,
+ * channel and command rules. With only `--rules`, it adds to them.
  */
 async function rulesOf({ read = [], write = [], channel = [], rules = [] }: RightOptions): Promise<string[]> {
   const patterns = [

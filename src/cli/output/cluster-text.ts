@@ -45,7 +45,9 @@ export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   ]);
 }
 
-/** Shards without slots hold no keys that clients see, so they get a sentence instead of a row. */
+/**
+ * Formats the shard table. Shards without slots hold no keys that clients see, so they get a sentence instead of a row.
+ */
 export function describeShards({ shards, plans }: Pick<ClusterResponse, 'shards' | 'plans'>): string[] {
   const rows = shards
     .filter(hasSlots)

@@ -77,8 +77,8 @@ export class CommandRun extends AdminClient {
   }
 
   /**
-   * Returns the error with a next step that can be pasted into a shell. `list` is the command that shows the valid
-   * names.
+   * Returns the error with advice (`next`) whose commands can be pasted into a shell. `list` is a command that lists
+   * valid names, such as `quorate node list`. It is suggested for an INVALID_ARGUMENT that has no advice of its own.
    */
   explained(error: QuorateError, list: string): QuorateError {
     const isUnknownName = error.code === 'INVALID_ARGUMENT' && error.details['next'] === undefined;

@@ -48,7 +48,7 @@ export function readContexts(file: string): Contexts {
   }
 }
 
-/** Only the current user can read the file. */
+/** Writes the contexts file, which only the current user can read. */
 export function writeContexts(file: string, contexts: Contexts): void {
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(`${file}.${process.pid}`, `${JSON.stringify(contexts, null, 2)}\n`, { mode: 0o600 });

@@ -7,7 +7,10 @@ import type { CommandRun } from './command-run.js';
 const CALL_MS = 5_000;
 const NOWHERE = '0.0.0.0:1';
 
-/** The cluster id isn't empty, so that no server mistakes the CLI for a server that is waiting for a cluster. */
+/**
+ * The request that asks a server for its cluster. It has a made-up cluster id, because with an empty id the CLI would
+ * look like a server that is waiting for a cluster.
+ */
 const HELLO: HelloRequest = {
   clusterId: 'cli',
   from: {

@@ -1,5 +1,5 @@
 /**
- * `node drain --all-except` and `node remove --all-except`, which an orchestrator runs around a scale-down
+ * `node drain --all-except` and `node remove --all-except`, which an orchestrator runs when it scales a cluster down
  * (docs/decisions/0122-orchestrators.md). Each step is derived from the cluster's current state, so the command can be
  * interrupted and repeated at any point.
  */
@@ -132,7 +132,7 @@ class NodePlans {
     return null;
   }
 
-  /** Returns null if the request should be repeated. */
+  /** Requests the node's drain or removal, and returns the plan. Returns null if the request should be repeated. */
   private async begin(node: NodeId): Promise<PlanInfo | null> {
     const request = { action: this.action, node, dryRun: false, forwarded: false };
     const response = await orFailure(this.run.call('manage', request, CALL_MS));
@@ -213,7 +213,7 @@ function stoppedWaiting(why: string): QuorateError {
 
 async function readCluster(run: CommandRun): Promise<ClusterResponse> {
   const cluster = await run.call('cluster', { forwarded: false }, CALL_MS);
-  // The command may remove the very node that it queries.
+  // Remember all live nodes' addresses, because the command may remove the node that it is querying.
   run.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
   return cluster;
 }

@@ -125,11 +125,11 @@ export function followPlanWithId(run: CommandRun, id: number, kind: string): Pro
   });
 }
 
-/** Returns null while the coordinator is unavailable. */
+/** Fetches the plan's current state. Returns null while the coordinator is unavailable. */
 async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
   try {
     const { nodes, plans } = await run.call('cluster', { forwarded: false });
-    // The plan may remove the very node that was queried.
+    // Remember all live nodes' addresses, because the plan may remove the node that was queried.
     run.addAddresses(nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
     const plan = plans.find((other) => other.id === id);
     if (plan !== undefined) return plan;
@@ -157,8 +157,8 @@ const LINE_MS = 10_000;
 /** The fraction of the plan that must be done before its pace gives a useful estimate. */
 const ESTIMATE_SHARE_MIN = 0.05;
 /**
- * A plan normally finishes within a second of its last move. If it is still running after this long, a remaining
- * replica has no node to move to.
+ * A plan normally finishes within a second of its last move. If a node's drain or removal is still running after this
+ * long, the CLI reports that no other node can take the remaining replicas.
  */
 const ENDING_MS = 3_000;
 

@@ -14,7 +14,7 @@ const PRINT_MS = { transfer: 10_000, other: 30_000 };
 
 /** Shows the progress of an operation: on a terminal as one line that is redrawn, and elsewhere as an occasional line. */
 export function progressPrinter({ tty, printError }: CliDeps, isJson = false): OnProgress {
-  /** Null between steps. */
+  /** When to show the progress next. Null between the operation's steps. */
   let dueMs: number | null = null;
   let isDrawn = false;
   return (progress) => {

@@ -44,7 +44,10 @@ export function ttyOfProcess(): Tty {
   };
 }
 
-/** Leaves the cursor below the last line, where the shell prompt will appear. */
+/**
+ * Returns the text and escape codes that redraw the screen. They leave the cursor below the last line, where the shell
+ * prompt will appear.
+ */
 function drawn(lines: readonly string[], rows: number): string {
   const hidden = lines.length - (rows - 1);
   const shown = hidden > 0 ? [...lines.slice(0, rows - 2), `… ${hidden + 1} more lines`] : lines;

@@ -100,8 +100,8 @@ export class BatchCall<T> {
   }
 
   /**
-   * Submits the waiting items that must run before this later call, which are the items with the same keys. Before a
-   * scan, it submits all items, because a scan may see any key.
+   * Given a later call, first submits this batch's waiting items on the same keys, so that the call can't overtake
+   * them. If the call is a scan, all items are submitted, because a scan may see any key.
    */
   submitBefore({ kind, key, otherKeys }: Call<unknown>): void {
     if (kind === OperationKind.scan) return this.submitAll();

@@ -46,7 +46,10 @@ export class CallRunner {
     );
   }
 
-  /** `name` is the public method's name. Errors from `make` and from the dispatcher reject the promise. */
+  /**
+   * Builds a call with `make` and starts it. `name` is the public method's name. Errors from `make` and from the
+   * dispatcher reject the promise.
+   */
   run<T>(name: string, options: CallOptions | undefined, make: () => Call<T>): Promise<T> {
     try {
       return this.start(name, options, make());
@@ -81,7 +84,10 @@ export class CallRunner {
     return this.observe(name, this.deps.tracer?.begin(name) ?? null, Promise.reject(error));
   }
 
-  /** If any argument is invalid, no item is sent. Otherwise each item succeeds or fails independently. */
+  /**
+   * Runs a batch call. If any argument is invalid, no item is sent. Otherwise each item succeeds or fails
+   * independently.
+   */
   runMany<T>(name: string, options: ManyOptions | undefined, make: () => BatchItems<T>): Promise<T[]> {
     const { dispatcher, breakers, events, tracer, clock, timers } = this.deps;
     const span = tracer?.begin(name) ?? null;
@@ -123,8 +129,8 @@ export class CallRunner {
   }
 
   /**
-   * Runs a call that affects all keys, after all earlier calls and before all later ones. `work` must set the `barrier`
-   * that it receives on each of its operations.
+   * Runs a call that affects all keys, after all earlier calls and before all later ones. `work` receives a barrier
+   * number, and must set it as the `barrier` of each operation that it sends.
    */
   runAsBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     for (const earlier of this.batchCalls) earlier.submitAll();

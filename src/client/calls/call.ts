@@ -58,7 +58,9 @@ export class Call<T> implements ClientOperation {
     return mapped;
   }
 
-  /** See `ClientOperation.isOptional`. */
+  /**
+   * Makes this write fail immediately, without retries, if memory or the disk is full (`ClientOperation.isOptional`).
+   */
   asOptional(): this {
     this.isOptional = true;
     return this;

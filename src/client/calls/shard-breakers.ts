@@ -92,8 +92,8 @@ export class ShardBreakers implements CallWatcher {
   }
 
   /**
-   * Probes the key's shard, and the other shards too unless they were just probed. Each probe's key starts with `key`,
-   * so that the user has permission to read it.
+   * Probes the key's shard, and the other shards too unless they were just probed. Each probe reads a key that starts
+   * with `key`, because the user's permissions may be limited to a key prefix.
    */
   private probeAll(key: Uint8Array): void {
     const { dispatcher, clock } = this.deps;

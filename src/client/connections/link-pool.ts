@@ -36,7 +36,7 @@ export class LinkPool {
   /**
    * Returns the stream for the shard's operations, or null if no stream is open yet. In that case, call again when
    * `owner.onRoom` is called, or at the time that `nextOpenAt` returns. `present` is the stream that the shard has been
-   * using. It is kept unless the leader's stream is usable or about to open.
+   * using. The shard stays on that stream while it works, unless the leader's stream is usable or about to open.
    */
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const address = this.routes.leaderAddress(shard);

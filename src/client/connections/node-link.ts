@@ -274,8 +274,8 @@ const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
 /**
- * A response is fast if it takes less than `QUICK_MS` longer than the fastest response so far, and slow if it takes
- * more than `SLOW_MS` longer. The thresholds are relative because a node may be far away.
+ * A response counts as fast if it is within `QUICK_MS` of the fastest round trip so far, and as slow if it exceeds that
+ * round trip by more than `SLOW_MS`. The thresholds are relative because a node may be far away.
  */
 const QUICK_MS = 200;
 const SLOW_MS = 400;

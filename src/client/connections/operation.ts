@@ -166,15 +166,15 @@ const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
 ]);
 
 /**
- * Whether the operation can be retried after this error. A read can always be retried. A write can be retried after a
- * definite rejection (the command reached no log), or after an unknown outcome if it has a session. Permanent errors
- * are never retried.
+ * Whether the operation can be retried after this error. Permanent errors are never retried. After other errors, a read
+ * can be retried. A write can be retried after a definite rejection (the command reached no log), or after an unknown
+ * outcome if it has a session.
  */
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
-  // A retry in the same session would get the same stored response. It would also hold up the shard's operations on
-  // other prefixes.
+  // A retry in the same session would get the same stored response. Retrying would also hold up the shard's operations
+  // on keys outside the full prefix.
   if (reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
@@ -201,8 +201,8 @@ export function errorOf(operation: ClientOperation, message: ErrorMessage): Quor
 
 /**
  * Returns the error for a write whose first attempt had an unknown outcome (`doubt`), and whose retry was permanently
- * rejected (`error`). An error from running the write, such as WRONG_TYPE, is also the first attempt's result. After
- * any other rejection, the first attempt's outcome is still unknown.
+ * rejected (`error`). If `error` came from running the write, as WRONG_TYPE does, it is the write's actual outcome and
+ * is returned. After any other rejection the outcome is still unknown, so `doubt` is returned.
  */
 export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateError {
   return STATE_MACHINE_ERRORS.has(error.code) ? error : doubt;
@@ -224,7 +224,7 @@ export function supersededError(refusal: QuorateError): QuorateError {
 
 /**
  * The error for an operation whose deadline passed while it was waiting to be sent. `refusal` is why the last attempt
- * failed, if there was one. See `deadlinePassed` for `unreachable`.
+ * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can.
  */
 export function notSentInTime(refusal: QuorateError | null, unreachable = ''): QuorateError {
   if (refusal === null) {
@@ -239,7 +239,7 @@ export function notSentInTime(refusal: QuorateError | null, unreachable = ''): Q
   );
 }
 
-/** `unreachable` explains why no node can be reached. It is empty if a node is reachable. */
+/** Creates a DEADLINE_EXCEEDED error. `unreachable` is why no node can be reached, or empty if one can. */
 export function deadlinePassed(when: string, unreachable: string): QuorateError {
   const message = `the deadline passed ${when}`;
   if (unreachable === '') return new QuorateError('DEADLINE_EXCEEDED', message);

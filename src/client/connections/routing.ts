@@ -140,8 +140,8 @@ export class RouteTable {
 
   /**
    * The node at `address` rejected an operation because it isn't the shard's leader. `leader` is the node that it named
-   * instead, or 0. A rejection has no term, so it could be outdated. It therefore changes a known leader only if it
-   * comes from that leader's own node.
+   * instead, or 0. A rejection has no Raft term, so it could be outdated. So if the table already has a leader for the
+   * shard, only a rejection from that leader can change it.
    */
   noteRefusal(shard: GroupId, address: string, leader: NodeId): void {
     const known = this.leaders.get(shard);

@@ -74,8 +74,8 @@ export async function idempotent<T>(
 }
 
 /**
- * The stored record is a list that contains the result. If the codec rejects the result, the list is empty, so that the
- * function still doesn't run again.
+ * Encodes the record to store, which is a list that contains the result. If the result can't be encoded, an empty list
+ * is stored instead, which still keeps the function from running again.
  */
 function recordOf(
   { formats }: ClientDeps,

@@ -121,7 +121,8 @@ export async function update<T>(
       staleMs: keepsTtl ? (entry?.staleMs ?? 0) : 0,
       tags: entry?.tags ?? [],
     });
-    // If the key counts as missing, it may still hold a loader's lease or an invalidated value. Don't keep that TTL.
+    // A key that counts as missing may still hold a `getOrLoad` lease or an invalidated value. The new value must not
+    // inherit that entry's TTL.
     const expiry = { ...options, keepTtl: keepsTtl && entry !== null };
     const { applied } = await deps.runner.run('update', call, () =>
       compareAndSetCall(bytes, version, value, expiry),
@@ -216,8 +217,8 @@ class Attempt implements Transaction {
   }
 
   /**
-   * Checks that the keys that were read are unchanged, and returns the result. With `withWrites`, a successful check
-   * also applies the writes.
+   * Returns whether the keys that were read are unchanged. If they are and `withWrites` is true, it also applies the
+   * writes.
    */
   async finish(withWrites: boolean): Promise<boolean> {
     this.isFinished = true;

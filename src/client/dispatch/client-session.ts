@@ -14,8 +14,8 @@ import type { MonoMs } from '../../base/index.js';
 import type { SessionMessage } from '../../codec/cache/index.js';
 
 /**
- * A shard keeps the responses to this many of a session's writes, starting at the pending write with the lowest
- * sequence number.
+ * How many of a session's responses a shard keeps. They are counted from the lowest sequence number that is still
+ * pending.
  */
 const WINDOW = 1024;
 /** How long writes wait for the first session. */

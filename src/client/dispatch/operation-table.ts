@@ -148,8 +148,8 @@ export class OperationTable {
   }
 
   /**
-   * Gives the row the next ID whose entry in `rowOfId` is free. That is quick, because at most half of the entries are
-   * in use.
+   * Gives the row the next ID whose entry in `rowOfId` is free. The search is short, because at most half of the
+   * entries are in use.
    */
   private giveId(row: number): void {
     do this.lastId = (this.lastId + 1) >>> 0;
@@ -225,8 +225,8 @@ export class OperationTable {
   }
 
   /**
-   * Records why an attempt failed. An unknown outcome is replaced only by NOT_APPLIED, with which the shard confirms
-   * that no attempt was applied.
+   * Records why an attempt failed. Once an unknown outcome is recorded, only NOT_APPLIED can replace it. That error is
+   * the shard's confirmation that no attempt was applied.
    */
   setRefusal(row: number, refusal: QuorateError): void {
     if (!this.isInDoubt(row) || refusal.code === 'NOT_APPLIED') this.refusals[row] = refusal;

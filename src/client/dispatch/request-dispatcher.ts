@@ -313,7 +313,8 @@ export class RequestDispatcher {
       table.sessionOf(row)?.grant ?? null,
       table.sequenceOf(row),
       queues.lowestUnansweredOf(row),
-      // A read that any replica can serve is unordered. It names no shard, so the node may forward it to another one.
+      // A read that any replica can serve is unordered. It names no shard, so the node may forward it to whichever
+      // shard owns the key.
       leaderQueue === null && shard !== NO_SHARD ? shard : 0,
       queues.isResolve(row),
     );
@@ -531,8 +532,9 @@ export class RequestDispatcher {
 
   /**
    * Whether this map's cluster has replaced the client's cluster. An unrelated cluster may have reused a former node's
-   * address. So the map must come from a configured endpoint, and no node of the old cluster may be responding. The
-   * exception is an in-memory cluster, which gets a new ID whenever it loses its data.
+   * address. So the map counts only if it comes from a configured endpoint, and no node of the old cluster responds.
+   * That check is skipped if both clusters are in-memory, because such a cluster gets a new ID whenever it loses its
+   * data.
    */
   private isReplacedBy({ clusterId }: MapMessage): boolean {
     if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;
@@ -567,7 +569,10 @@ class SingleTimer {
     if (at < this.dueAt) this.set(at);
   }
 
-  /** Separate from `fireBy`, where V8 would allocate the closure's scope on every call. */
+  /**
+   * Starts the timer. If this code were inside `fireBy`, V8 would allocate the closure's scope on every call to
+   * `fireBy`.
+   */
   private set(at: MonoMs): void {
     this.cancelTimer?.();
     this.dueAt = at;

@@ -90,7 +90,10 @@ export interface ShardQueue<Stream> {
   readonly leaderQueue: ShardQueue<Stream> | null;
   /** The shard's queue for reads that any replica can serve. It is created for the first such read. */
   replicaQueue: ShardQueue<Stream> | null;
-  /** Operations that were never sent, or were rejected only because they can't have a session. */
+  /**
+   * Operations that were never sent. Also writes that were rejected with SEVERAL_SHARDS, and will be sent again without
+   * a session.
+   */
   readonly fresh: OperationList;
   /** Operations that are waiting for a retry. */
   readonly refused: OperationList;
@@ -300,7 +303,10 @@ export class ShardQueues<Stream> {
     leaderQueue === null &&
     [sent, refused, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
-  /** Whether the operation may use keys that are moving. Earlier operations on them may still be in the old queue. */
+  /**
+   * Whether the operation may use keys that are moving to another shard. Earlier operations on those keys may still be
+   * in the old shard's queue.
+   */
   private mayUseMovingKeys(row: number): boolean {
     const operation = this.table.operation(row);
     if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
@@ -586,8 +592,9 @@ export class ShardQueues<Stream> {
 
   /**
    * Moves waiting operations to their new shards' queues, in call order. It does nothing while a queue that is losing
-   * keys has operations in flight, because operations on one key could overtake each other in two queues. It also waits
-   * for in-doubt writes, because the new shard has no record of what the old shard applied.
+   * keys has operations in flight, because two operations on one key could be reordered if they were in different
+   * queues. It also waits for writes whose outcome is unknown, because the new shard has no record of what the old
+   * shard applied.
    */
   remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS, now: MonoMs = 0): void {
     if (!this.isRemapDue) return;

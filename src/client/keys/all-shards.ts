@@ -121,8 +121,8 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
 }
 
 /**
- * Returns, for each key of a partly failed read, whether it may be deleted. A collection, or a value that is too large
- * to read, isn't a lock and may be deleted. Any other failure is rethrown.
+ * Takes the error of a batch read in which some keys failed, and returns whether each key may be deleted. A collection,
+ * or a value that is too large to read, isn't a lock and may be deleted. Any other failure is rethrown.
  */
 function allowUnreadable(error: unknown): boolean[] {
   if (!(error instanceof BatchError)) throw error;

@@ -1,4 +1,4 @@
-/** Builds the `Call` for each operation from the public API's arguments. Every function throws INVALID_ARGUMENT. */
+/** Builds the `Call` for each operation from the public API's arguments. Invalid arguments throw INVALID_ARGUMENT. */
 import {
   concatBytes,
   copyBytes,
@@ -244,7 +244,7 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
 
 /**
  * Reads one page of keys from the shard that owns the range's first slot. The page covers only that shard's part of the
- * range. It stops at `endHash`, unless that is 0.
+ * range. Keys are read in hash order, and the page stops at `endHash` unless that is 0.
  */
 export function scanCall(
   { firstSlot, lastSlot, hash }: ScanRange,

@@ -2,9 +2,9 @@
  * Reads the keys in a slot range page by page. Each key is returned once, even while shards split or merge and while
  * placements change (docs/decisions/0112-clients-and-hand-overs.md).
  *
- * All shards order keys by the same hash. So the remaining work doesn't depend on shards. It is a list of slot ranges,
- * each with the hash at which to continue. A page reports how much of its range the shard owns, and the other slots
- * become a separate range.
+ * All shards order keys by the same hash, so the scan can track its progress without referring to shards. It keeps a
+ * list of unfinished slot ranges, each with the hash at which to continue. A page reports how much of its range the
+ * shard owns, and the other slots become a separate range.
  *
  * A new placement changes the slots of some keys. The scan then starts a new pass over all slots, and skips the keys
  * that earlier passes have covered.
@@ -38,7 +38,7 @@ export interface PageQuery {
 /** A pass that was interrupted by a change of placements. */
 interface Pass {
   readonly placements: KeyPlacements;
-  /** For each slot, the hash below which the pass has covered its keys. */
+  /** For each slot, how far the pass got. It covered the slot's keys whose hash is below this value. */
   readonly coveredBelow: Float64Array;
 }
 
@@ -55,8 +55,9 @@ export async function* scanPages(
   let open = dividedByShards(slots, routes.shards);
   const earlier: Pass[] = [];
   /**
-   * The hashes at which earlier passes stopped. The client can't compute a key's hash, so no page may cross one of
-   * these hashes. That way, a page's starting hash shows whether an earlier pass has covered its keys.
+   * The hashes at which earlier passes stopped. No page may cross one of them, so that a page's starting hash shows
+   * whether an earlier pass has covered its keys. The client can't check each key's own hash, because it can't compute
+   * it.
    */
   const stops: number[] = [];
   let waitForMap: Polling | null = null;

@@ -1,7 +1,8 @@
 /**
- * Tags (docs/decisions/0049-namespaces.md). Each tag has one key, its marker, which holds a random number called the
- * tag's generation. An entry records the generation from before its value was loaded, and is valid only while the
- * marker still has that generation. The marker's name depends only on the tag, so splits and merges don't affect it.
+ * Tags let one write invalidate many cached entries (docs/decisions/0049-namespaces.md). Each tag has one key, its
+ * marker, which holds a random number called the tag's generation. An entry records the generation from before its
+ * value was loaded, and is valid only while the marker still has that generation. The marker's name depends only on the
+ * tag, so splits and merges don't affect it.
  *
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
  * holds anything but a number also invalidates its entries, which is always safe.
@@ -50,9 +51,10 @@ export function markerKey(tag: string): string {
 }
 
 /**
- * Returns the prefix to watch for this marker, chosen so that the user most likely has permission to watch it. If the
- * tag starts with the namespace's prefix, the result covers all such tags. Otherwise it covers the tags that are the
- * same up to the first colon. For a tag without a colon, it covers all markers.
+ * Returns the key prefix that a near cache watches to see changes to this marker. It is chosen so that the user most
+ * likely has permission to watch it. If the tag starts with the namespace's prefix, the result covers all such tags.
+ * Otherwise it covers the tags that are the same up to the first colon. For a tag without a colon, it covers all
+ * markers.
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;
@@ -107,7 +109,10 @@ export async function checkTag(
   return { state, ttlMs: found.ttlMs ?? Infinity };
 }
 
-/** `onEnded` is called with the marker when the write finishes, whether or not it succeeded. */
+/**
+ * Invalidates a tag by deleting or incrementing its marker. `onEnded` is called with the marker when that write
+ * finishes, whether or not it succeeded.
+ */
 export async function invalidateTag(
   deps: ClientDeps,
   tag: string,

@@ -71,7 +71,7 @@ class CachedNamespace<T> implements Namespace<T> {
   private readonly updates = new KeyedQueue();
   private isClosed = false;
 
-  /** The empty name stands for keys without a prefix. */
+  /** An empty name creates the namespace for keys without a prefix. */
   constructor(
     private readonly deps: ClientDeps,
     readonly name: string,
@@ -305,8 +305,8 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 
   /**
-   * Called before a generic call that may change this key, and again after the call with `isDone` set. `fullKey` may
-   * belong to any namespace.
+   * Called before a Redis command (from `cache.call` or a collection method) that may change this key, and again
+   * afterward with `isDone` set. `fullKey` may belong to any namespace.
    */
   onCommand(fullKey: string, isDone: boolean): void {
     const { prefix, near } = this.store;
@@ -425,7 +425,7 @@ class CachedNamespace<T> implements Namespace<T> {
       this.deps.events.emit('read', { namespace: this.name, outcome });
   }
 
-  /** Throws for invalid options, an aborted signal, or a closed namespace. */
+  /** Returns a call's effective options. Throws for invalid options, an aborted signal, or a closed namespace. */
   private policyOf(options: LoadOptions | undefined, known: readonly string[]): Policy {
     this.checkOpen();
     if (options === undefined) return this.settings.policy;
@@ -481,7 +481,10 @@ export class Namespaces {
     });
   }
 
-  /** Only the server can identify a generic call's keys, so every argument is treated as a written key. */
+  /**
+   * Tells the namespaces about a Redis command that may write. Only the server can identify the command's keys, so
+   * every argument is treated as a written key.
+   */
   onCommand(args: readonly Uint8Array[], isDone: boolean): void {
     for (const argument of args) {
       if (argument.length > KEY_BYTES_MAX) continue;

@@ -255,7 +255,7 @@ export class EntryStore {
   }
 
   /**
-   * Stores a loaded value if the comparisons match, and returns whether they did. If the loader's lease has a separate
+   * Stores a loaded value if all comparisons hold, and returns whether they did. If the loader's lease has a separate
    * key (`lease`), that key is deleted in the same step.
    */
   commit(
@@ -402,8 +402,8 @@ export class EntryStore {
     options: CallOptions,
   ): Promise<void> {
     const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
-    // The value is already stored. If this fails, it only becomes stale too early, so the write still counts as
-    // successful.
+    // The value is already stored, so the write counts as successful even if this step fails. The value then just
+    // becomes stale too early.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
   }
 

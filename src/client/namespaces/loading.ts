@@ -77,7 +77,7 @@ interface Callers {
   count: number;
   /** A write to the key was called after these calls. */
   isOvertaken: boolean;
-  /** A first read that hasn't been sent yet. */
+  /** The callers' first read of the key, which more calls can share until it is sent. */
   unsent: { readonly deadline: unknown; readonly seen: Promise<Lookup> } | null;
   flight: Flight | null;
 }
@@ -108,7 +108,7 @@ export class Loading {
 
   /** The application has called a write on the key. */
   onWrite(key: string): void {
-    if (this.callers.size === 0) return; // a lookup would hash the key
+    if (this.callers.size === 0) return; // skip the lookup, which would hash the key
     const callers = this.callers.get(key);
     if (callers === undefined) return;
     callers.isOvertaken = true;
@@ -277,7 +277,8 @@ export class Loading {
     const lifetime = store.lifetimeOf(policy);
     let isStored = false;
     try {
-      // Read the generations before the loader runs, so that an invalidation during the load applies to its value.
+      // Read the tags' generations (see keys/tags.ts) before the loader runs, so that an invalidation during the load
+      // also applies to the loaded value.
       let tags: StoredTag[];
       try {
         const neededMs =
@@ -287,7 +288,8 @@ export class Loading {
         if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
         return await this.loadOnly(request, seen.value, error);
       }
-      // After slow requests, the lease could expire while the loader runs, and another process would start loading too.
+      // If the requests so far were slow, the lease could expire while the loader runs, and another process would start
+      // loading too. Start over with a longer lease.
       if (deps.clock.monoMs() - lease.askedAt > request.leaseMarginMs) {
         request.leaseMarginMs *= 2;
         return null;
@@ -470,8 +472,8 @@ class LoaderBreaker {
   }
 
   /**
-   * A loader is about to be called. The first loader after a pause starts a new pause, which ends early if that loader
-   * succeeds.
+   * Call this before each loader. Once a pause is over, one loader runs as a trial, and a new pause holds back the
+   * others. That pause ends early if the trial succeeds.
    */
   onCall(nowMs: MonoMs): void {
     this.check(nowMs);

@@ -1,5 +1,5 @@
 /**
- * Validates the options of namespaces and their calls, and fills in defaults. Every function throws INVALID_ARGUMENT.
+ * Validates the options of namespaces and their calls, and fills in defaults. Invalid options throw INVALID_ARGUMENT.
  */
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';

@@ -105,7 +105,9 @@ export class NearCache implements WatchStreamOwner {
   private readonly byMarker = new Map<string, Set<Copy>>();
   private readonly shards = new Map<GroupId, WatchedShard>();
   private runs = 0;
-  /** The watch has followed the hand-overs up to this map version. */
+  /**
+   * The highest shard map version in the watch's positions. The watch has reported all hand-overs up to that version.
+   */
   private epoch: MapVersion = 0;
   private stream: WatchStream | null = null;
   /** The prefixes of the markers that are watched. */
@@ -241,11 +243,15 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private addSource(copy: Copy, shard: WatchedShard): void {
-    // If the client's map is older than the watch's, the key may have left this shard. Don't rely on its probes then.
+    // If the watch has reported a hand-over that the client's map doesn't include yet, the key may have left this
+    // shard. In that case, don't rely on the shard's probe responses.
     copy.dependOn(shard, this.deps.dispatcher.routes.version >= this.epoch ? shard.run : 0);
   }
 
-  /** A value already reflects all changes to its key up to its own version. */
+  /**
+   * Handles a change to the copy's key. A copy already reflects all changes up to its own version, so only a newer
+   * change removes it.
+   */
   private onChange(copy: Copy | undefined, version: number): void {
     if (copy === undefined) return;
     if (copy.version === 0) copy.changedVersion = Math.max(copy.changedVersion, version);

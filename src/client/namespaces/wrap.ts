@@ -117,8 +117,8 @@ class Wrapper {
   }
 
   /**
-   * Returns the proxy. Methods that aren't wrapped run on the object itself, so that its private fields work. The
-   * object isn't the proxy's target, because it may be frozen.
+   * Returns the proxy. Methods that aren't wrapped run on the original object, so that its private fields work. The
+   * proxy's target is a stand-in, because a proxy can't replace the methods of a frozen target.
    */
   proxy(): object {
     const { store, methods } = this;

@@ -221,7 +221,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const { clock, runner, waits, dispatcher } = this.deps;
     const timeoutMs = runner.timeoutOf(options);
     const signal = readSignal(options?.signal);
-    // A probe's time is in whole milliseconds, so round up, and wait until a probe is sure to be later than the call.
+    // Probes are timed in whole milliseconds. So round the call's time up, and sleep long enough that the probe's time
+    // is definitely later.
     const calledAt = Math.ceil(clock.monoMs());
     await waits.sleep(2, signal);
     this.stream?.probe([]);
@@ -422,8 +423,8 @@ function bytesOf({ event }: Item): number {
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
 /**
- * A `WatchPosition` merges its list of changes into a new map once the list is longer than this plus the number of
- * shards.
+ * A `WatchPosition` merges its list of changes into a new map once the list has more entries than the number of shards
+ * plus this constant.
  */
 const CHANGES_MIN = 64;
 

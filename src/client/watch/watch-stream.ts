@@ -22,8 +22,8 @@ const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
 /**
- * Errors that make the watch fail permanently, once it has received more of them than there are nodes. A single such
- * error isn't enough, because it may come from a login that has just expired.
+ * Errors that make the watch fail permanently, but only after it has received more such errors than there are nodes.
+ * One isn't enough, because it may come from a login that has just expired.
  */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
@@ -39,9 +39,9 @@ export interface WatchedKeys {
 
 export interface WatchStreamOwner {
   /**
-   * Delivers one shard's changes. Including these, the owner now has all of the shard's changes that were acknowledged
-   * before `completeAt`. That is a time on this client's monotonic clock, or null if the message has no response to a
-   * probe.
+   * Delivers one shard's changes. After this call, the owner has all of the shard's changes that were acknowledged
+   * before `completeAt`, a time on this client's monotonic clock. `completeAt` is null if the message doesn't respond
+   * to a probe.
    */
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
   /** Like `completeAt` in `onChanges`, but for all watched keys in all shards. */
@@ -132,8 +132,8 @@ export class WatchStream {
   }
 
   /**
-   * Closes the stream. The owner gets no more calls, with one exception: if it is being notified of keys that moved
-   * between shards, it still gets the messages of all shards involved.
+   * Closes the stream. The owner gets no more calls, unless it closes the stream while it is being notified of a
+   * hand-over. It then still gets the messages of the other shards in that hand-over.
    */
   close(): void {
     this.cancelTimer?.();

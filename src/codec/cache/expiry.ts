@@ -29,7 +29,7 @@ export interface Expiry {
 
 export const NO_EXPIRY: Expiry = Object.freeze({ kind: CacheExpiryKind.none, ms: 0 });
 
-/** Returns the length of an expiry field with a one-byte tag, or 0 for `none`. */
+/** Returns the encoded length of an expiry field whose tag takes one byte, or 0 for `none`. */
 export function expiryFieldBytes(kind: CacheExpiryKind, ms: number): number {
   return kind === CacheExpiryKind.none ? 0 : 3 + varintBytes(ms); // two tags and a length
 }
@@ -59,7 +59,7 @@ export interface ExpirySlots {
 const TTL_TAG = CacheExpiryKind.ttl * 8 + WireType.varint;
 const AT_TAG = CacheExpiryKind.at * 8 + WireType.varint;
 
-/** Reads the message after its tag. */
+/** Reads an `Expiry` message whose field tag has already been read. */
 export function readExpiry(r: WireReader, into: ExpirySlots): void {
   const outerEnd = r.enter();
   while (!r.atEnd) {

@@ -1,4 +1,7 @@
-/** Decodes the `Reply` to a generic call. The message is recursive, so it has no generated decoder. */
+/**
+ * Decodes the protobuf `Reply` message, which holds the reply to any Redis command sent through gRPC. The message is
+ * recursive, so it has no generated decoder.
+ */
 import { QuorateError, type ErrorReason } from '../../base/index.js';
 import { MalformedMessage, WireReader } from '../../base/protobuf/index.js';
 import { ReplyEntryTag, ReplyListTag, ReplyMapTag, ReplyTag } from './generated/cache.js';

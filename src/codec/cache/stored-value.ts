@@ -35,7 +35,10 @@ export function decodeBareValue(bytes: Uint8Array): string | number | bigint | U
   return parseStoredNumber(text) ?? text;
 }
 
-/** Returns undefined unless the number prints as exactly this text. Unsafe 64-bit integers become bigints. */
+/**
+ * Parses a number, or returns undefined if the number wouldn't print as exactly this text. A 64-bit integer that isn't
+ * a safe integer becomes a bigint.
+ */
 export function parseStoredNumber(text: string): number | bigint | undefined {
   if (text.length > NUMBER_LENGTH_MAX) return undefined;
   const number = Number(text);

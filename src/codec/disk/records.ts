@@ -70,11 +70,11 @@ export interface RunFields {
   readonly term: Term;
   readonly bytes: number;
   readonly generation: number;
-  /** Identifies the run within its generation. */
+  /** Identifies the run within its generation, which is the LevelDB database that holds its entries. */
   readonly number: number;
 }
 
-/** The record that is written with every drain, which moves batches from the journal into LevelDB. */
+/** The record that is written each time batches are moved ("drained") from the journal into LevelDB. */
 export interface DrainMark {
   /** The last batch whose changes are included in the state. */
   readonly batch: BatchNumber;

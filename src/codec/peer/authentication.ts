@@ -17,9 +17,9 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 // layout is in docs/internals/formats-wire.md.
 
 /**
- * The first bytes of an offer. A build that reads them as the start of a frame gets a length of 1.4 GB, and rejects it.
- * The digit is the format number (docs/internals/formats.md), so builds with different formats can't connect to each
- * other.
+ * The first bytes of an offer. A build that expects a frame instead reads them as a length of 1.4 GB, and rejects the
+ * connection. The digit is the format number (docs/internals/formats.md), so builds with different formats can't
+ * connect to each other.
  */
 export const OFFER_MAGIC = encodeUtf8('QNA8');
 export const NAME_DIGEST_BYTES = 16;

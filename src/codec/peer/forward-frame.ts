@@ -506,13 +506,13 @@ export interface MemoryRow {
   readonly budgetBytes: number;
   readonly budgetItems: number;
   /**
-   * The part of `charge` (the memory that the shard's keys count for) that comes from placed job queues, which can't be
-   * evicted.
+   * The part of `charge` that comes from keys that have a placement and are never evicted, such as job queues. `charge`
+   * is the number of bytes that count against the shard's budget.
    */
   readonly queueBytes: number;
   /**
-   * Estimates of how much of `charge` comes from keys that the shard stores but doesn't own, and of how much can be
-   * evicted or moved to disk.
+   * `strayBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own. `evictableBytes`
+   * estimates how much can be evicted or moved to disk.
    */
   readonly strayBytes: number;
   readonly evictableBytes: number;

@@ -173,8 +173,8 @@ function refusalOf(number: number): HandshakeRefusal | null {
 // still connected to this node, the new process has to wait until the meta group decides which of the two continues.
 
 /**
- * The maximum number of nodes that have connected but that the meta group hasn't registered yet, because they are still
- * joining. Further unregistered nodes have to wait.
+ * The maximum number of connected nodes that the meta group hasn't registered yet. Such nodes are still joining. Any
+ * further ones have to wait.
  */
 const UNREGISTERED_MAX = 256;
 
@@ -187,9 +187,9 @@ export type Verdict =
   | { readonly kind: 'refused'; readonly reason: HandshakeRefusal; readonly text: string };
 
 /**
- * Verifies the identity that a peer claims. It remembers each node's latest start, regardless of which side dialed, as
- * well as the start that the meta group has registered. The registered start breaks ties between two starts with the
- * same boot number.
+ * Verifies the identity that a peer claims. A "start" is one run of a node, identified by its boot number and nonce.
+ * The guard remembers each node's latest start, regardless of which side dialed, as well as the start that the meta
+ * group has registered. The registered start breaks ties between two starts with the same boot number.
  */
 export class HandshakeGuard {
   /**

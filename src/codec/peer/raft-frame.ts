@@ -72,7 +72,10 @@ export interface RaftFrameVisitor {
   onHeader(header: RaftFrameHeader): void;
   /** The callee may keep the message. */
   onMessage(group: GroupId, message: Message): void;
-  /** Returns the slab to copy the group's small entries into. Without a slab, each entry gets its own buffer. */
+  /**
+   * Returns the slab (a shared buffer) to copy the group's small entries into. Without one, each entry gets its own
+   * buffer.
+   */
   slabOf?(group: GroupId): Slab | undefined;
 }
 

@@ -74,13 +74,14 @@ const OPERATOR_REST_WINDOWS = 60;
  */
 export const SMALLER_PERCENT_MIN = 10;
 /**
- * A shard isn't split for load if it has less than this fraction of its node's fair share. A shard that small doesn't
- * prevent the load from being spread.
+ * A shard isn't split for load if its load is less than this fraction of its node's fair share. A shard with so little
+ * load doesn't prevent the cluster's load from being spread.
  */
 const SPLIT_LEVEL_MIN = 1 / 4;
 /**
- * Once balancing has started, a node counts as overloaded while its load exceeds its fair share by this fraction. That
- * is below `UNEVEN_RATIO`, so that splits don't leave a node just under the threshold that triggers them.
+ * Once balancing has started, a node counts as overloaded while its load exceeds its fair share by this fraction. The
+ * fraction is lower than `UNEVEN_RATIO`, which starts the splitting, so that splitting doesn't stop with a node barely
+ * under that threshold.
  */
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
@@ -101,7 +102,10 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
   | { readonly kind: 'blocked' }
 );
 
-/** Why a copy of this fraction of the source's data doesn't fit within the memory limits, or null if it fits. */
+/**
+ * Why a copy of `ratio` (a fraction) of the source shard's data doesn't fit within the memory limits, or null if it
+ * fits.
+ */
 export type WhyCopyDoesNotFit = (
   state: MetaState,
   wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
@@ -180,8 +184,8 @@ export class BalancePolicy {
     };
     if (!isSettled(round, reports)) return null;
     const decision =
-      // Moves can continue for as long as the load keeps shifting. They can't help a shard that is far too large or too
-      // busy for one node, so those splits go first.
+      // Moves can continue for as long as the load keeps shifting, and they can't help a shard that is far too large or
+      // too busy for one node. Such a shard is therefore split before any move is considered.
       splitBySize(round, 2 * settings.splitBytes) ??
       (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
       (isMeasured ? this.move(round) : null) ??
@@ -191,7 +195,8 @@ export class BalancePolicy {
       merge(round) ??
       this.release(round);
     if (decision === 'wait' || decision === null) return null;
-    // Plans from the count-based planner take priority over this decision. That planner is expensive, so it runs last.
+    // The planner (planning/planner.ts) balances by count, and its plans take priority over this decision. It is
+    // expensive, so it runs last.
     if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
     this.changedAtMs = nowMs;
     return decision;
@@ -398,9 +403,9 @@ function obstacleOf(
 }
 
 /**
- * Merges the smallest pair of quiet neighbors in which the balancer created the shard with the higher slots. A shard
- * that an operator created therefore keeps its first slot, and is never merged away. If the balancer created both
- * shards, the smaller one is merged into the larger one.
+ * Merges the smallest pair of quiet, adjacent shards. A pair qualifies only if the balancer created its upper shard
+ * (the one with the higher slots). A shard that an operator created therefore keeps its first slot, and is never merged
+ * away. If the balancer created both shards, the smaller one is merged into the larger one.
  */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;

@@ -30,7 +30,7 @@ export const SPREAD_LOAD_RATIO = 1 / 4;
 /** The highest value that `tooLargeBytes` returns. It is 1 GiB below the maximum shard size. */
 const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
 
-/** A shard of this size should have been split long ago. */
+/** The size at which a shard counts as too large, because it should have been split long ago. */
 export function tooLargeBytes({ splitBytes }: ClusterSettings): number {
   return Math.min(2 * splitBytes, WARNING_BYTES_MAX);
 }

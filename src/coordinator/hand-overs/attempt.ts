@@ -60,8 +60,8 @@ const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
 /**
- * If rounds are slow, batches grow up to this size, so that the copy maintains `LEAST_SPEED_RATIO` of the allowed
- * speed.
+ * If rounds are slow, batches grow up to this size, so that the copy still runs at `LEAST_SPEED_RATIO` times its speed
+ * limit.
  */
 const COPY_BYTES_MAX = 512 * 1024;
 const LEAST_SPEED_RATIO = 1 / 32;
@@ -457,7 +457,10 @@ export class Attempt {
   }
 }
 
-/** The note doesn't name a prefix, because it also goes into the event log. */
+/**
+ * Explains that an attempt failed because of linked keys. The text names no key prefix, because it also goes into the
+ * event log.
+ */
 function linkedNote(shard: GroupId): string {
   return (
     `transactions or scripts have started using keys of shard ${shard} together; ` +

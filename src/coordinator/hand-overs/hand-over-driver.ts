@@ -164,9 +164,9 @@ export class HandOverDriver {
 
   /**
    * Compares the shards with the map after the meta group was recovered, because a shard may have applied a hand-over's
-   * commit that the map doesn't have. If that commit belongs to the active plan, it is repeated in the meta group. For
-   * any other commit, the coordinator waits until some node sends a map from before the recovery
-   * (docs/decisions/0115-changing-shards.md).
+   * commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits the hand-over
+   * in the meta group again. For any other commit, the coordinator waits until some node sends a map from before the
+   * recovery (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
     const { ports } = this;
@@ -185,7 +185,8 @@ export class HandOverDriver {
         if (status !== null && (status.hasSameKeys || status.epoch <= (shard.epoch ?? 0))) return done();
         isConfirmed = false;
         if (status === null || copying === undefined || !takingPart.includes(shard)) return done();
-        // A command with epoch 0 changes nothing, so it serves as a query.
+        // Ask whether the shard has applied the commit. With epoch 0, this command changes nothing and only reports
+        // whether the shard owns these keys.
         const w = new ByteWriter(256);
         encodeSetOwnership(w, { ...keysAfter(state, copying.handOver, shard), epoch: 0, next: null });
         ports.askShard(shard.id, w.view(), (result) => {

@@ -9,7 +9,10 @@ const PHASES = ['waiting', 'creating', 'copying', 'cleaning'] as const;
 interface Watched {
   readonly plan: number;
   phase: HandOverPhase;
-  /** The most that any attempt has copied, so that repeatedly failing attempts don't count as progress. */
+  /**
+   * The most bytes that any attempt has copied. Only exceeding this counts as progress, so repeatedly failing attempts
+   * don't.
+   */
   bytesMax: number;
   progressedAtMs: MonoMs;
 }

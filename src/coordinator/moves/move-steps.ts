@@ -158,7 +158,8 @@ function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: 
     return advance('aborting', [], downNote(move, facts));
   const staying = stayingOf(move, members);
   if (waiting.length === 0 && !isSafeToShrink(staying, facts)) {
-    // A move that adds nothing hasn't changed anything yet, and another replica may be a better one to remove.
+    // If the move only removes replicas, abort it. It hasn't changed anything yet, and a new plan may pick a better
+    // replica to remove.
     return move.add.length === 0 ? advance('aborting', [], UNSAFE_NOTE) : order('observe');
   }
   const remove = leaving.map(({ replica }) => replica);
@@ -177,7 +178,9 @@ function stayingOf({ drop }: Move, { replicas }: GroupMembers): readonly MetaRep
   );
 }
 
-/** When replicas are removed and none is added, a majority of the remaining replicas must be alive. */
+/**
+ * Whether a majority of the remaining replicas is alive. A move that removes replicas without adding any requires this.
+ */
 function isSafeToShrink(staying: readonly MetaReplica[], { isAlive }: Pick<MoveFacts, 'isAlive'>): boolean {
   return staying.filter(({ node }) => isAlive(node)).length > staying.length / 2;
 }

@@ -165,8 +165,8 @@ export class PlanDriver {
   }
 
   /**
-   * Why a target can't get a replica now. A manual move is attempted regardless, because the administrator may have
-   * freed up space.
+   * Why a target can't get a replica now, or null. Always null for a manual move or a recovery, because the
+   * administrator may have freed up space.
    */
   private refusalOf({ kind }: Plan, { add }: Move, nowMs: MonoMs): string | null {
     const placement = add.find(({ node }) => this.snapshotRefusals.isAvoided(node, nowMs));
@@ -346,7 +346,7 @@ export class PlanDriver {
 
   private factsOf(plan: Plan, reportedVersion: number, track: MoveTrack, nowMs: MonoMs): MoveFacts {
     const { seen, gone, downSinceMs, enteredAtMs, phase } = track;
-    // Each node eventually deletes its data on its own, so a plan doesn't wait forever for confirmation.
+    // The `cleaning` phase times out too, because a node that doesn't confirm eventually deletes its data on its own.
     const sinceMs = phase === 'cleaning' ? enteredAtMs : downSinceMs;
     return {
       seen,
@@ -407,8 +407,8 @@ interface Waiting {
   /** The time of the last check. One check serves all of a plan's moves. */
   checkedAtMs: MonoMs;
   /**
-   * Once true, this stays true. The node may become a leader again when other leaders die, but that doesn't delay the
-   * moves.
+   * Whether the wait is over. Once true, this stays true. The node may become a leader again when other leaders die,
+   * but that doesn't delay the moves.
    */
   isOver: boolean;
 }

@@ -74,9 +74,9 @@ export class DeadNodes {
 
 // ---- flapping nodes ---------------------------------------------------------------------------------------------
 //
-// Finds nodes that repeatedly fail and come back. Each failure has their replicas rebuilt elsewhere, and after each
-// return a rebalance gives them new ones. To break that cycle, rebalances give a flapping node no replicas, which
-// limits its cost to two repairs and two rebalances per hour. Pure.
+// Finds nodes that repeatedly fail and come back. After each failure, such a node's replicas are rebuilt elsewhere (a
+// repair), and after each return, a rebalance gives it new ones. To break that cycle, rebalances give a flapping node
+// no replicas, which limits its cost to two repairs and two rebalances per hour. Pure.
 
 const REPAIRS_MAX = 2;
 const WITHIN_MS = 3_600_000;

@@ -150,7 +150,10 @@ export function planToMigrate(
   return { plan: { id: 0, kind: 'migrate', node: 0, note, moves: [move] } };
 }
 
-/** Rejects a manual move that would put two replicas that are now in different failure domains into the same one. */
+/**
+ * Why a manual move is rejected, or null. It is rejected if two replicas from different failure domains would end up in
+ * the same one.
+ */
 function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId, to: NodeId): string | null {
   const labelsOf = (node: NodeId): readonly string[] =>
     state.profiles.find((profile) => profile.node === node)?.labels ?? [];

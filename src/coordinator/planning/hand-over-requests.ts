@@ -249,7 +249,10 @@ function planMoveSlots(state: MetaState, request: RequestOf<'moveSlots'>): HandO
   return between(source, target, slots, force);
 }
 
-/** A shard that gives up all of its slots is merged, no matter how that was requested. */
+/**
+ * Returns the hand-over of `range` between two existing shards. If the source gives up all of its slots, it is a merge,
+ * even if a slot move was requested.
+ */
 function between(
   source: MetaShard,
   target: MetaShard,

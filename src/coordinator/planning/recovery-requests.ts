@@ -1,6 +1,6 @@
 /**
- * Validates an operator's requests to recover a shard, either after it lost its majority or after a request threw while
- * being applied.
+ * Validates an operator's requests to recover a shard, either after the shard lost its majority or after applying a
+ * request in its log threw an exception.
  */
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { Halt } from '../../group/index.js';

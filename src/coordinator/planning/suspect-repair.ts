@@ -65,7 +65,10 @@ export class SuspectRepair {
     return true;
   }
 
-  /** Whether the successor's node is down. Retrying would only keep the group from quiescing until the node is back. */
+  /**
+   * Whether the successor's node is down. If so, retrying the change is pointless until the node is back, and would
+   * keep the group from quiescing.
+   */
   private isSuccessorDown({ homes }: Configuration, { promote = [] }: MembershipChange): boolean {
     return homes.some(({ replica, node }) => promote.includes(replica) && this.host.isNodeDown(node));
   }

@@ -262,7 +262,7 @@ export const Interest = {
 export type Interest = (typeof Interest)[keyof typeof Interest];
 
 const RETRY_MS = 250;
-/** A client stops waiting for an unresponsive node after this many retries. */
+/** After this many retries, `Interests.add` calls `done` even if some node hasn't acknowledged the interest. */
 const WAIT_TRIES_MAX = 4;
 
 interface Waiter {
@@ -327,7 +327,7 @@ export class Interests implements BusListener {
 
   /**
    * Adds an interest. Returns true if all other nodes have already acknowledged it. Otherwise calls `done` once they
-   * have.
+   * have, or after `WAIT_TRIES_MAX` retries.
    */
   add(interest: Interest, done: () => void): boolean {
     if (!this.has(interest)) this.change(this.own | interest);

@@ -63,8 +63,8 @@ export class KeyChanges implements BusListener {
   /** The version of the last change that was reported for each shard. */
   private readonly versions = new Map<GroupId, number>();
   /**
-   * The highest ID of a shard with slots when this node started listening. Newer shards are followed from their first
-   * change.
+   * The highest ID of a shard with slots when this node started listening. For a shard with a higher ID, all changes
+   * are reported, starting with its first.
    */
   private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);

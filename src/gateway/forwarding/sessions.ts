@@ -64,7 +64,9 @@ export class SessionGrants {
  * without one for this long.
  */
 const WITHOUT_SESSION_MS = 1_000;
-/** How often the sessions passed to `watch` check whether they need to send `settle` (see `NodeSession`). */
+/**
+ * How often a session checks whether it needs to send `settle`, once it has been passed to `watch` (see `NodeSession`).
+ */
 const SETTLE_MS = 20;
 /**
  * While a pop is unsettled (its reply hasn't been confirmed as delivered), the node sends the shard a keepalive at this
@@ -113,7 +115,7 @@ export class NodeSessions {
 
   /**
    * Replaces a session that the shard has rejected as expired. `shardMs` is the shard's own time. It becomes the new
-   * session's grant time, so that the shard accepts the session no matter how wrong its clock is.
+   * session's grant time, so that the shard accepts the session no matter how wrong the shard's clock is.
    */
   onExpired(session: NodeSession, shardMs: WallMs | null): void {
     if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);

@@ -83,8 +83,8 @@ export interface ShardForwarderDeps {
   /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
   /**
-   * Called just before delivering a result after which the command may have to be resent, so that its bytes can be
-   * copied.
+   * Lets the caller copy a command that may have to be resent. Called just before a session error is delivered (see
+   * `isSessionRefusal`).
    */
   readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }

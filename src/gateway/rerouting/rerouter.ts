@@ -213,8 +213,8 @@ export class Rerouter {
   }
 
   /**
-   * Queries the shard for its route tag. If the shard is behind this node's map, this first sends it its new ownership,
-   * so that commands don't have to wait for the coordinator to do that.
+   * Queries the shard for its route tag. A shard that is behind this node's map is first sent its new ownership, so
+   * that commands don't have to wait for the coordinator to send it.
    */
   private ask(view: ShardView): void {
     const { now, submit, ownershipOf } = this.deps;
@@ -427,8 +427,8 @@ export class Rerouter {
   }
 
   /**
-   * Whether the connection has a command in flight that may be rejected, and would then have to go before the held
-   * commands.
+   * Whether the connection has a command in flight that may still be rejected. Such a command would have to be resent
+   * before the held commands.
    */
   private mayGetRefusals(counts: PendingCounts): boolean {
     const { table } = this.deps;

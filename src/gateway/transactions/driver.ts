@@ -44,8 +44,9 @@ import type { Round } from './plans.js';
 /** The timeout of `finish` and `forget`. If they time out, the shards' leaders complete them (resolver.ts). */
 export const FINISH_MS = 2000;
 /**
- * How long an ordered attempt may keep locking shards one by one after taking its first lock. It then prepares all
- * remaining shards in parallel, because it has to reach a decision before the resolver releases that first lock.
+ * How long an ordered attempt (see `Attempt.isOrdered`) may keep locking shards one by one after taking its first lock.
+ * It then prepares all remaining shards in parallel, because it has to reach a decision before the resolver releases
+ * that first lock.
  */
 const ORDERED_MS_MAX = 750;
 /** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
@@ -151,8 +152,8 @@ export class TransactionDriver {
       const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
       new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
     };
-    // With two shards, no latch is needed. There is only one `prepare`, and it waits for locks instead of being
-    // rejected.
+    // With two shards, there is no need to queue behind this node's other transactions (latches.ts). There is only one
+    // `prepare`, and it waits for locks instead of being rejected.
     if (attempt.isRead || attempt.tags.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);

@@ -347,8 +347,8 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
     const shard = map.shardIdOfSlot(slot);
     bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
   }
-  // On a tie, pick the lowest shard. The home is the highest shard, so the home's writes can then be sent together with
-  // the decision.
+  // On a tie, pick the lowest shard. The highest shard is the transaction's home, which records the outcome. If the
+  // request runs elsewhere, the home's writes can be sent together with the decision.
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 

@@ -1,7 +1,7 @@
 /**
  * Finishes abandoned cross-shard transactions in the shards that this node leads
- * (docs/decisions/0116-transactions-across-shards.md). Timeouts only determine when the home shard is queried. A lock
- * is released only after the home has responded.
+ * (docs/decisions/0116-transactions-across-shards.md). A transaction's outcome is recorded in one shard, called its
+ * home. A timeout only triggers a query to the home, and never releases a lock by itself.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -142,7 +142,10 @@ export class TransactionResolver {
     return map.version >= knownAt && map.shard(shard) === null;
   }
 
-  /** If all shards respond with `tag`, calls `then` with the last byte of the last response. */
+  /**
+   * Sends a request to each shard. If every result has the type `tag`, calls `then` with the last byte of the last
+   * result.
+   */
   private ask(
     watched: Watched,
     shards: readonly GroupId[],

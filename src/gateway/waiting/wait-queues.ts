@@ -413,7 +413,9 @@ class ShardLines implements CommandSink {
     }
   }
 
-  /** Reads to the end of the feed, which calls back when it has more. */
+  /**
+   * Reads the change feed to its end, or up to `FEED_BYTES_MAX` per turn. The feed calls back when it has more changes.
+   */
   private readFeed(feed: FeedReader): void {
     const { read } = this;
     for (let bytes = 0; bytes < FEED_BYTES_MAX; bytes += read.length + 1) {

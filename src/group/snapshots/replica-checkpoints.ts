@@ -205,7 +205,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.host.checkpoints.write(meta, replica.machine.snapshot(), written, () => this.pace);
   }
 
-  /** While another node restarts, this node carries part of its load, so only urgent checkpoints continue. */
+  /**
+   * How fast to write the checkpoint. While another node restarts, this node carries part of that node's load, so only
+   * urgent checkpoints continue.
+   */
   private get pace(): CheckpointPace {
     const { host } = this;
     if (host.hasWaitingCheckpoints || this.stopped || this.requests.any || this.streams.isWantedByVoter)
@@ -348,8 +351,8 @@ const REPLAY_MS_MAX = 1000;
 const WRITE_MS = 15;
 const WRITE_BYTES_PER_MS = 20_000;
 /**
- * The replay speed for small commands, which are the slowest per byte. It caps the estimate of the replay time. If
- * entries took longer than this to apply, the cause was something else, which a replay wouldn't repeat.
+ * The replay speed for small commands, which are the slowest per byte. Estimates assume that a replay is at least this
+ * fast. If entries were applied more slowly, the cause was a delay that a replay wouldn't repeat.
  */
 const REPLAY_BYTES_PER_MS = 10_000;
 

@@ -14,7 +14,10 @@ const CATCH_UP_MS = 60_000;
 /** How long the file and the log are retained so that an interrupted stream can resume. */
 const RESUME_MS = 60_000;
 const DOUBLINGS_MAX = 3;
-/** After this many consecutive failures, which take a few minutes, the status shows the receiver's rejection reason. */
+/**
+ * After this many consecutive failed attempts, `status` shows why the receiver rejects the snapshot. That many attempts
+ * take a few minutes.
+ */
 const ATTEMPTS_MAX = 30;
 /** A follower that is at most this many entries behind has caught up. */
 const CAUGHT_UP_ENTRIES = 64;
@@ -314,7 +317,10 @@ export class SnapshotStreams {
     sender.start(kept?.stream ?? null);
   }
 
-  /** If this attempt was interrupted without making progress, its file stays open until `untilMs`. */
+  /**
+   * Handles the end of an attempt. If the attempt was interrupted, its file stays open so that the next attempt can
+   * resume: for `RESUME_MS` if it made progress, and otherwise until `untilMs`.
+   */
   private onEnded(follower: Follower, sender: SnapshotSender, outcome: SendOutcome, untilMs: MonoMs): void {
     follower.sender = null;
     this.host.snapshotTraffic.slots.release(follower);

@@ -64,7 +64,10 @@ export class CommandStages {
     return command;
   }
 
-  /** `hasRun` is true if the replica is delivering the command's result, and false if it failed or was abandoned. */
+  /**
+   * Records the spans of a command that has ended. `hasRun` is true if the replica is delivering the command's result,
+   * and false if the command failed or was abandoned.
+   */
   end(command: FollowedCommand, hasRun: boolean): void {
     const { replica, span, isInLog, submittedMs } = command;
     const nowMs = this.clock.monoMs();
@@ -80,7 +83,7 @@ export class CommandStages {
     this.forgetOld(nowMs);
   }
 
-  // Called by the replicas and their host.
+  // The replicas and their host call the methods below.
 
   onProposed(replica: ReplicaContext, batch: WriteBatch, index: LogIndex, term: Term): void {
     if (this.unproposed.size === 0) return;

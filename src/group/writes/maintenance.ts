@@ -1,6 +1,6 @@
 /**
- * Maintenance commands that a leader proposes on its own: removing expired items, enforcing prefix rules, promoting
- * cold items, and redelivering pops.
+ * Maintenance commands that a leader proposes on its own: removing expired items, enforcing prefix rules, moving cold
+ * items from disk back into memory, and undoing pop commands whose replies may have been lost.
  */
 import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
 import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
@@ -69,7 +69,7 @@ export class ExpiryReaper implements CommandSink {
 /**
  * Proposes the commands that key prefix rules need: incremental scans of existing keys, and evictions for prefixes that
  * exceed their limits (docs/decisions/0047-rules-by-prefix.md). Only one command is in flight at a time, and the rules
- * are served round-robin. This class also promotes cold items.
+ * are served round-robin. This class also moves recently used cold items from disk back into memory.
  */
 export class RuleMaintenance implements CommandSink {
   private inFlight = false;
@@ -152,9 +152,9 @@ export class RuleMaintenance implements CommandSink {
 }
 
 /**
- * How long a session may be silent before its pops are redelivered. A pop is unsettled until the client's node confirms
- * that it delivered the reply. A node with unsettled pops reports several times in this period, so a node that doesn't
- * report is down or partitioned.
+ * How long a session may be silent before its unsettled pops are undone, so that the popped elements can be delivered
+ * again. A pop is unsettled until the client's node confirms that it delivered the reply. A node with unsettled pops
+ * reports several times in this period, so a node that doesn't report is down or partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 

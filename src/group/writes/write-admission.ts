@@ -68,8 +68,8 @@ const WAITING_COUNT_MAX = 4096;
 /** The maximum number of items per `evict` command, which limits the work in one entry. */
 export const EVICT_COUNT_MAX = 512;
 /**
- * A shard without a budget is checked only above this size. Below it, in-flight writes can't push the shard over
- * `SHARD_BYTES_MAX`, the hard limit for every shard.
+ * Writes to a shard without a budget are checked only once the shard is larger than this. Below this size, in-flight
+ * writes can't push the shard over `SHARD_BYTES_MAX`, the hard limit for every shard.
  */
 const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
 /** The maximum number of eviction-only entries proposed per turn. */
@@ -90,7 +90,7 @@ interface Growth {
 }
 
 interface BatchGrowth extends Growth {
-  /** See `MemoryReservation.moves`. */
+  /** The number of commands that may remove a value from its key without freeing its memory, such as a rename. */
   moves: number;
   /** Whether any command exceeds the whole budget by itself. Such a command's growth isn't counted. */
   hasTooLarge: boolean;
@@ -117,11 +117,11 @@ export class WriteAdmission implements CommandSink {
   refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** When a write last didn't fit, whether or not it then waited for a larger budget. */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** See `Replica.expectBudgetUntil`. */
+  /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /**
-   * The last budget version for which a write waited the whole `BUDGET_WAIT_MS` in vain. Later writes don't wait for
-   * this version to grow.
+   * The last budget version under which a write waited the whole `BUDGET_WAIT_MS` without getting enough memory. Later
+   * writes don't wait for a larger budget until the version changes.
    */
   private finalBudgetVersion = 0;
   /** The items that the next `evict` command will remove. */
@@ -386,8 +386,8 @@ export class WriteAdmission implements CommandSink {
 
   /**
    * Whether a write may run although memory is full, because it goes straight to disk or replaces a value that is at
-   * least as large. The write still reserves its full size. An in-flight delete may remove the old value first, and the
-   * freed memory must not go to another write.
+   * least as large. The write still reserves its full size, because an in-flight delete may remove the old value first.
+   * The memory that the delete frees must not go to another write.
    */
   private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
@@ -477,7 +477,10 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
   return sum;
 }
 
-/** The hard limit on a shard's data, regardless of its budget. A table has only enough segments for this much. */
+/**
+ * The hard limit on a shard's data, regardless of its budget. The shard's hash table can't address much more memory
+ * than this.
+ */
 export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
  * A checkpoint in progress keeps overwritten items in memory. With those items, a shard may exceed its budget by
@@ -487,8 +490,8 @@ export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const PINNED_SHARE = 1 / 16;
 const PINNED_BYTES_FREE = 4 * 1024 * 1024;
 /**
- * The fraction of the budget by which overwrites may exceed it while an in-flight command might remove the values that
- * they replace (see `mayOverwrite`).
+ * How far overwrites may exceed the budget, as a fraction of the budget. This limit applies while an in-flight command
+ * might remove the values that they replace (see `mayOverwrite`).
  */
 const OVERWRITE_SHARE = 1 / 16;
 
@@ -568,8 +571,8 @@ class MemoryReservations {
   }
 
   /**
-   * Whether `more` bytes would exceed the limit when added to the memory that a checkpoint has pinned. Eviction can't
-   * free pinned memory.
+   * Whether `more` additional bytes would put the shard too far over budget (see `PINNED_SHARE`), counting the old
+   * items that a checkpoint keeps in memory. Eviction can't free those items.
    */
   isPinnedExcess(more: number): boolean {
     const { pinnedBytes, budget } = this.memory;

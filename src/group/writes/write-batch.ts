@@ -1,7 +1,7 @@
 /**
- * Batches commands from all connections into one log entry. Their bytes are appended to one buffer, which is the only
- * copy made after the socket read. Parallel arrays record where each command's result goes. A batch is limited to
- * `ENTRY_BYTES_MAX` and `ENTRY_COMMANDS_MAX`, although a single command may be larger.
+ * Batches commands from all connections into one log entry. The commands' bytes are copied into one buffer, and that is
+ * the only copy made after the socket read. Parallel arrays record where each command's result goes. A batch is limited
+ * to `ENTRY_BYTES_MAX` and `ENTRY_COMMANDS_MAX`, although a single command may be larger.
  */
 import {
   appendCommand,

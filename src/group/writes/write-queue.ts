@@ -1,6 +1,6 @@
 /**
  * Tracks a replica's writes as they move through the log. `WriteQueue` holds them until they are proposed, and
- * `Proposals` holds them from then until they are applied.
+ * `Proposals` then holds them until they are applied.
  */
 import {
   APPENDED_ENTRY_BYTES_MAX,
@@ -184,7 +184,7 @@ export class WriteQueue {
 
   /**
    * Takes the batches to propose in this turn. If time reads are waiting, it takes all batches regardless of their
-   * size, because only the last batch has a timestamp later than the reads.
+   * size, because only the last batch is sure to have a timestamp later than the reads.
    */
   private takeSealed(): WriteBatch[] {
     const { sealed } = this;

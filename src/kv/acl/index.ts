@@ -67,8 +67,8 @@ export class Grant {
   }
 
   /**
-   * Whether the grant allows every key that starts with these bytes. If the bytes are a glob pattern, the grant then
-   * also allows every key that matches it.
+   * Whether the grant allows every key that starts with these bytes. The bytes may also be a glob pattern, in which
+   * case true means that the grant allows every key that matches the pattern.
    */
   allowsKeysLike(
     uses: number,

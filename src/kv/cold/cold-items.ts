@@ -48,7 +48,9 @@ export class ColdItems {
   /** Caches the last record read, because a command may look up its key several times. */
   private lastHash = NO_HASH;
   private lastItems = NO_ITEMS;
-  /** The hashes that `sweep` visits next, in descending order, and the cursor for which they were listed. */
+  /**
+   * The hashes that `sweep` visits next, in descending order, and the cursor with which a `sweep` call may reuse them.
+   */
   private sweepHashes: number[] = [];
   private sweepCursor = NO_HASH;
   /** The hash at which `dueInTurn` continues. */

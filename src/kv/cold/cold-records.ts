@@ -113,7 +113,7 @@ export class ColdRecords {
     return this.nextValueId++;
   }
 
-  /** Deletes the separately stored value, if any, of an item returned by `read`. */
+  /** If the item has a long value, deletes that value's record. The item must come from `read`. */
   deleteValue(item: Item): void {
     if (hasLongValue(item)) this.space.delete((item as ColdItem).valueId);
   }

@@ -70,7 +70,8 @@ export class FrozenColdItems implements FrozenItems {
   }
 
   /**
-   * Every record that existed at the freeze is either unchanged, and so still in the live filter, or has been saved.
+   * Fills `hashes` for the next range of hashes. It combines the live and the saved records, because every record that
+   * existed at the freeze is either unchanged or has been saved.
    */
   private listNextRange(): void {
     const from = this.rangeEnd;

@@ -14,7 +14,7 @@ import { END_OF_HASHES } from './cuckoo-filter.js';
 
 export class TieredTable implements Table {
   cold: ColdItems;
-  /** Cold items that were cleared but still have open views. */
+  /** Sets of cold items that `clear` has replaced, but that frozen views are still reading. */
   private cleared: ColdItems[] = [];
   private readonly hotItem = new Item();
 
@@ -222,7 +222,8 @@ export class TieredTable implements Table {
   }
 
   /**
-   * The item may point into the bytes of the in-memory item that it replaces, so copy it before removing the old item.
+   * Stores the item on disk, and then removes any in-memory item with the same key. The order matters, because `item`
+   * may point into the old item's bytes.
    */
   private putCold(item: Item): void {
     const { hot, hotItem } = this;

@@ -96,7 +96,10 @@ function growthOfBitfield(growth: Growth, args: Arguments): void {
   if (span.writtenTo > 0) growth.extend(1, span.writtenTo, BAD_BIT_OFFSET);
 }
 
-/** Writes modify a copy of the accessed byte range, which is then stored. */
+/**
+ * Runs BITFIELD or BITFIELD_RO. If any action writes, the actions run on a copy of the accessed byte range, and the
+ * written part is then stored.
+ */
 function runBitfield(c: CommandContext): void {
   c.state.work.charge(Math.min(Math.ceil(c.args.count / 4), ACTIONS_MAX) * ACTION_STEPS);
   checkActions(c.args);
@@ -117,8 +120,8 @@ function runBitfield(c: CommandContext): void {
 }
 
 /**
- * Runs the actions on `part[0, length)`, which starts at byte `from` of the value and is followed by zeros. Writes the result,
- * and returns the number of fields that were written.
+ * Runs the actions on `part[0, length)`, which starts at byte `from` of the value and is treated as zero-padded.
+ * Appends the command's result to `out`, and returns the number of fields that were written.
  */
 function runActions({ args, out }: CommandContext, part: Uint8Array, from: number, length: number): number {
   let writes = 0;

@@ -36,7 +36,9 @@ function offsetOf(args: Arguments, bytesMax?: number): number {
   return checkBitOffset(parseInteger(args.bytes, args.start(2), args.end(2)), bytesMax);
 }
 
-/** Returns the byte that contains this bit in the last value looked up, or -1 if the bit is past the end. */
+/**
+ * Returns the byte that contains bit `offset` of the value that was looked up last, or -1 if the bit is past the end.
+ */
 function byteWithBit(c: CommandContext, exists: boolean, offset: number): number {
   const { valueBytes, valueStart } = c.state.found;
   return exists && offset >>> 3 < c.foundLength ? (valueBytes[valueStart + (offset >>> 3)] as number) : -1;

@@ -57,7 +57,10 @@ export const RANDOM = ['nondeterministic_output'];
 /** Maximum overhead of a record, on top of the arguments that it stores. */
 const RECORD_HEAD_BYTES = 13;
 
-/** The growth of a command whose arguments from `firstAt` on are new elements of `step` arguments each. */
+/**
+ * Returns the `growth` function for a command that adds elements. The elements start at argument `firstAt`, and each
+ * takes `step` arguments.
+ */
 export function addsElements(
   { trees }: ValueType,
   firstAt: number,
@@ -167,8 +170,8 @@ export function multiPopOf(
 }
 
 /**
- * `waitOf` for a command whose last argument is the timeout. The arguments before the timeout are keys, but at most
- * `keyCount` of them.
+ * Returns the `waitOf` function for a command whose last argument is the timeout. Its keys are the arguments before the
+ * timeout, up to a maximum of `keyCount`.
  */
 export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): (args: Arguments) => Wait {
   return (args) => {
@@ -296,7 +299,10 @@ export function* sampleRanks(c: CommandContext, size: number, count: number): Pa
   return ranks;
 }
 
-/** HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [word]]`. With `word`, `putPair` appends the member and its value. */
+/**
+ * Runs HRANDFIELD, SRANDMEMBER or ZRANDMEMBER: `key [count [word]]`, where `word` is WITHVALUES or WITHSCORES. If the
+ * client sends that word, `putPair` appends each member and its value.
+ */
 export function* runRandomMembers<M extends Members>(
   c: CommandContext,
   type: ValueType<M>,

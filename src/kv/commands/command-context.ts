@@ -43,7 +43,7 @@ const FREE_COLLECTIONS = 4;
 const COLLECTION_BYTES = 1024;
 /**
  * When a packed collection is converted to trees, it may exceed the shard's memory limit by this much. That gives a
- * small shard time to evict.
+ * small shard time to evict other keys.
  */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
@@ -53,7 +53,9 @@ export function valueTooLongText(bytesMax: number): string {
   return `ERR value is longer than ${bytesMax} bytes`;
 }
 
-/** The largest expiry that a client may give, in milliseconds, so that the shard's time plus it is still a safe integer. */
+/**
+ * The largest expiry that a client may give, in milliseconds. Adding it to the shard's time still gives a safe integer.
+ */
 export const EXPIRY_MS_MAX = 2 ** 52;
 
 export function invalidExpireText(name: string): string {
@@ -69,8 +71,8 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `hint` contains the key, or is null if a hand-over blocks the command. With a null hint, the whole request fails
-   * and can be retried.
+   * `hint` names the key, for the error message. It is null if a hand-over blocks the command, in which case the whole
+   * request fails and can be retried.
    */
   constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
@@ -138,9 +140,9 @@ export class CommandContext implements CollectionHost {
   resultAt = 0;
   /** Number of elements, fields, values and scores in that result so far. */
   replyElements = 0;
-  /** Whether the running command has `putBack`. */
+  /** Whether the running command is a pop that can be undone (its definition has `putBack`). */
   isPop = false;
-  /** Whether the running command has `growth: null`. */
+  /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
 
   readonly usedKeys = new UsedKeys();
@@ -157,7 +159,7 @@ export class CommandContext implements CollectionHost {
   onAbandoned: (() => void) | null = null;
   private prng: Prng | null = null;
   private readonly opened: Collection[] = [];
-  /** The collection whose key was looked up last, if the table hasn't been used since. */
+  /** The collection whose key was looked up last, if the shard's hash table hasn't been used since. */
   private lookedUp: Collection | null = null;
   /** Whether the running command has begun to change a stored collection. */
   private isEditing = false;
@@ -413,7 +415,10 @@ export class CommandContext implements CollectionHost {
     return (this.lookedUp = collection);
   }
 
-  /** Like `open`, after `find` has found the key. If `keyAt` is 0, returns a copy without a key, like `create`. */
+  /**
+   * Like `open`, after `find` has found the key. If `keyAt` is 0, returns a copy that belongs to no key, like a
+   * collection from `create`.
+   */
   openFound<C extends Collection>(keyAt: number, type: ValueType<C>): C {
     const { found, work } = this.state;
     if (found.type !== type.code) throw WRONG_TYPE;
@@ -506,12 +511,15 @@ export class CommandContext implements CollectionHost {
     this.isEditing = false;
   }
 
-  /** Call after a pause, during which other code may have used the table. */
+  /** Call after a pause, during which other code may have used the shard's hash table. */
   forgetLookup(): void {
     this.lookedUp = null;
   }
 
-  /** This lookup isn't charged, because whether it is needed depends on where the command paused. */
+  /**
+   * Looks up the collection's key again if needed, and returns whether the key exists. The lookup isn't charged,
+   * because whether it is needed depends on where the command paused.
+   */
   private lookUpAgain(collection: Collection): boolean {
     if (this.lookedUp === collection) return collection.exists;
     const { args } = this;
@@ -522,9 +530,10 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Checks growth for which the leader hasn't reserved memory. This happens in two cases. First, the leader can't
-   * predict when a packed collection is converted to trees. Second, with a cold tier the leader admits writes even
-   * while memory is full, because values can go to disk. Trees can't go to disk.
+   * Checks that `addedBytes` more bytes of a collection's trees fit into memory. The leader may not have reserved that
+   * memory, for two reasons. First, it can't predict when a packed collection is converted to trees. Second, with a
+   * cold tier it admits writes even while memory is full, because it expects values to move to disk. But trees can't
+   * move to disk.
    */
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
@@ -568,8 +577,8 @@ export class CommandContext implements CollectionHost {
   // Limits.
 
   /**
-   * For writes that must never be rejected: the committed part of a cross-shard transaction, or popped elements that
-   * are put back.
+   * Turns the limits off for writes that must never be rejected: the committed part of a cross-shard transaction, or
+   * popped elements that are put back.
    */
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;

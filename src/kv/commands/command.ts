@@ -115,7 +115,10 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
 export interface Wait {
   /** 0 means no limit. Null means that the command doesn't block. */
   readonly timeoutMs: number | null;
-  /** Elements of a list or a sorted set, stream entries after an id, or entries that are new to a consumer group. */
+  /**
+   * What to wait for: elements in a list or a sorted set, stream entries after an id, or entries that are new to a
+   * consumer group.
+   */
   readonly condition: 'list' | 'zset' | 'stream' | 'group';
   /** The keys are the arguments in `[firstAt, endAt)`. The ids of streams follow them. */
   readonly firstAt: number;
@@ -134,7 +137,10 @@ export interface Growth {
   /** The key gets a value of exactly this length. */
   replace(keyAt: number, valueBytes: number): void;
   append(keyAt: number, addedBytes: number): void;
-  /** The key's collection gets elements with at most this charge. The limit for the size of one value doesn't apply. */
+  /**
+   * The key's collection gets elements that take at most `addedBytes` of memory. The limit for the size of one value
+   * doesn't apply.
+   */
   addElements(keyAt: number, addedBytes: number): void;
   /**
    * The value keeps its length, or grows to at most `valueBytes`. If `tooLongError` is given, the client's node replies
@@ -222,7 +228,10 @@ export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3, to
 /** Returns a `Verdict`. It must not allocate. */
 export type AccessCheck = (grant: Grant, args: Arguments, budget: MatchBudget) => number;
 
-/** For a command that touches any key. Redis lets every user list and flush all keys; here key patterns apply. */
+/**
+ * The access check for a command that may touch any key. Redis lets every user list and flush all keys, but Quorate
+ * applies the user's key patterns.
+ */
 export function allKeys(uses: number): AccessCheck {
   return (grant) => (grant.allowsAllKeys(uses) ? Verdict.allowed : Verdict.otherKeysDenied);
 }

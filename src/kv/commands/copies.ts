@@ -219,8 +219,8 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
 }
 
 /**
- * Estimates a collection's charge from its size in a copy. The real charge may be higher, so `saveAs` checks the memory
- * again.
+ * Estimates the bytes that a collection counts toward the memory limit, from its size in a copy. The real number may be
+ * higher, so `saveAs` checks the memory again.
  */
 export function estimateCharge(type: string | undefined, copyBytes: number): number {
   return 2 * copyBytes + (type === 'stream' ? EMPTY_STREAM_BYTES : 0);

@@ -64,7 +64,7 @@ export interface ValueLengths {
 }
 
 /**
- * An upper bound on what commands add to a shard's charge and item count. COPY and BITOP add an amount that depends on
+ * An upper bound on the bytes and items that commands add to a shard. COPY and BITOP add an amount that depends on
  * existing values, and writes in flight may change those values. So these commands check the memory again when they run
  * (`CommandContext.hasMemoryFor`).
  */
@@ -76,7 +76,7 @@ export class GrowthEstimate implements Growth {
    * The leader must not reject such a request for lack of memory.
    */
   isEstimate = false;
-  /** The argument with the key that was declared last. */
+  /** The argument index of the last key whose growth was declared. */
   keyAt = 0;
   /** The length of that key's new value, if it replaces the old one; else -1. */
   replacingBytes = -1;
@@ -137,14 +137,14 @@ export class GrowthEstimate implements Growth {
  * a full prefix rejects either all writes or none. Memory that the writes free isn't credited.
  *
  * Two kinds of writes have sizes that aren't known in advance: a script's writes, and copies of values that the same
- * transaction writes. They are checked when they are written. The plan affects results, so changing a command's growth
- * needs a new cluster version.
+ * transaction writes. They are checked when they are written. This class affects command results, so changing a
+ * command's declared growth needs a new cluster version.
  */
 export class PrefixPlan implements Growth {
   private readonly addedBytesOf = new Map<ReplicatedRule, number>();
   /**
-   * Each key's maximum charge so far, by database and hash, because many commands may edit the same value. On a hash
-   * collision one key replaces the other, which can only overestimate the total.
+   * The largest size planned so far for each key, by database and hash. It is tracked because many commands may edit
+   * the same value. On a hash collision one key replaces the other, which can only overestimate the total.
    */
   private readonly planned = new Map<number, { readonly key: Uint8Array; readonly charge: number }>();
   private args!: Arguments;
@@ -152,7 +152,10 @@ export class PrefixPlan implements Growth {
 
   constructor(private readonly state: ReplicatedState) {}
 
-  /** The command's keys must already be checked. The caller must select a database again afterward. */
+  /**
+   * Adds a command's writes to the plan. Its keys must already be checked. This may change the selected database, so
+   * the caller must select one again afterward.
+   */
   *add(command: Command, args: Arguments, database: number): Pausable<void> {
     if (!mayGrow(command) || !command.fitsArity(args.count)) return;
     const { work } = this.state;
@@ -238,8 +241,8 @@ export class PrefixPlan implements Growth {
   }
 
   /**
-   * The key's current charge. Returns 0 if the key is absent, or if one of its rules hasn't counted it yet (a new rule
-   * counts existing keys gradually).
+   * The bytes that the key currently counts toward its prefix limits. Returns 0 if the key is absent, or if one of its
+   * prefix rules hasn't counted it yet (a new rule counts existing keys gradually).
    */
   private countedCharge(longest: ReplicatedRule, database: number, keyAt: number): number {
     const { args, state } = this;
@@ -299,7 +302,8 @@ export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: n
         if (lengthOf(args, at) > KEY_BYTES_MAX) return KEY_TOO_LONG;
     }
   }
-  // The default growth is the sum of all arguments, not the size of a single value. Parsers limit each argument.
+  // A command that declares no growth isn't checked, because the default growth is the sum of its arguments and not the
+  // size of one value. The protocol parsers already limit the size of each argument.
   if (!command.definition?.growth) return '';
   valueLimit.bytesMax = valueBytesMax;
   valueLimit.error = '';

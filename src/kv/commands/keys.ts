@@ -60,7 +60,7 @@ export function expireFound(c: CommandContext, expiryMs: number): void {
   else rewriteFound(c, expiryMs);
 }
 
-/** Removes the expiry of the item that was found. Returns false if it has none, or a rule requires one. */
+/** Removes the expiry of the item that was found. Returns false if it has none, or if a prefix rule requires one. */
 export function persistFound(c: CommandContext): boolean {
   const { found, rules } = c.state;
   if (found.expiryMs === 0 || !rules.mayPersist(found)) return false;
@@ -68,7 +68,7 @@ export function persistFound(c: CommandContext): boolean {
   return true;
 }
 
-/** The item is stored again, at a cost that grows with its value. */
+/** Stores the item that was found again, with a new expiry. The cost grows with the size of its value. */
 function rewriteFound({ state }: CommandContext, expiryMs: number): void {
   state.work.ensure(stepsForWrite(state.found));
   state.putFoundWithExpiry(expiryMs);
@@ -90,7 +90,7 @@ function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): number {
   return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - aheadOfWallMs);
 }
 
-/** Seconds are rounded, as in Redis. */
+/** Appends a key's TTL or expiry time in units of `unitMs`. Seconds are rounded, as in Redis. */
 function putTime(c: CommandContext, timeMsOfFound: (c: CommandContext) => number, unitMs: number): void {
   const timeMs = c.find(1) ? timeMsOfFound(c) : ABSENT;
   putInt(c.out, timeMs < 0 || unitMs === 1 ? timeMs : Math.floor((timeMs + unitMs / 2) / unitMs));

@@ -80,7 +80,10 @@ const SCAN_PAGE = { id: 157, isWrite: false };
 const KEY_AFTER = { id: 158, isWrite: false };
 const FLUSH_SLOTS = { id: 480, isWrite: true };
 
-/** Restricts a page of keys. The shard must own the first slot, and omits any slots beyond its own range. */
+/**
+ * Restricts a page of keys to a range of slots and hashes. The shard must own the range's first slot. It omits any
+ * slots that are beyond its own range.
+ */
 export interface PageBounds extends SlotRange {
   /** The page ends at this hash at the latest. */
   readonly endHash: number;

@@ -13,8 +13,8 @@ import { key, type CommandDefinition } from './command.js';
 /** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
 /**
- * For the limit and the cost, a value counts as at least this long, because each byte of the other value has a fixed
- * cost.
+ * When the product of the two lengths is computed, a shorter value counts as this long. Each byte of the other value
+ * has a fixed cost, no matter how short this one is.
  */
 const COUNTED_BYTES_MIN = 64;
 /** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */

@@ -24,7 +24,7 @@ const COUNT_KEYS = { id: 460, isWrite: false };
 
 export interface KeyCount {
   readonly nextCursor: number;
-  /** Number of keys in this page that the placement table assigns to another shard. */
+  /** The number of keys in this page that would belong to another shard under the placements in the request. */
   readonly keys: number;
 }
 

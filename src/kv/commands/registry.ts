@@ -225,8 +225,8 @@ function* runWithManyKeys(
       if (c.shouldPause()) yield;
     }
   }
-  // A command that stores a single value needs no plan: the prefix limits are checked when the value is stored, with
-  // its exact size.
+  // A command that stores a single value needs no `PrefixPlan`: the prefix limits are checked when the value is stored,
+  // with its exact size.
   const storesMany = command.keys.some(
     ({ isWritten, last, isCounted }) => isWritten && (last !== 0 || isCounted),
   );
@@ -301,7 +301,7 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   else throw error;
 }
 
-/** The message starts with Redis' error text. */
+/** The error for a script that uses a key in another shard. It starts with Redis' error text. */
 function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHint): string {
   return (
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +

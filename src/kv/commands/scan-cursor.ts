@@ -14,7 +14,7 @@ const HASH_STEPS = 2 ** 19;
 export const CURSOR_HASH_STEP = 2 ** 32 / HASH_STEPS;
 export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 
-/** The slots below the range have been scanned. If `hash` is 0, `lastSlot` is meaningless. */
+/** A decoded cursor. The slots below `firstSlot` have been scanned. If `hash` is 0, `lastSlot` is meaningless. */
 export interface ScanCursor extends ScanRange {
   /**
    * The number of routing or placement changes so far, modulo `CURSOR_CHANGE_COUNTS`. If it differs from the cluster's

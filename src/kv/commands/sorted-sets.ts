@@ -283,7 +283,10 @@ interface RangeOptions {
   limit: number;
 }
 
-/** Commands whose name implies the range kind and direction pass them as `fixed`. */
+/**
+ * Parses the options of a range command. If the command's name implies the kind of range and its direction, as
+ * ZREVRANGEBYSCORE does, pass them as `fixed`.
+ */
 function rangeOptionsOf(
   args: Arguments,
   firstAt: number,

@@ -19,7 +19,7 @@ import { key, type Growth, type KeySpec, type Wait } from './command.js';
 
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
-/** Maximum charge of a stream without entries or groups. */
+/** The most memory that is counted for a stream without entries or groups. */
 export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
 
 /** Declares the growth of a command that may create the stream. */

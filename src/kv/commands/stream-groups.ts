@@ -113,8 +113,8 @@ export function rejectSubcommand(args: Arguments, container: string): never {
 }
 
 /**
- * Runs work that may exceed the reply, step or memory limit after it has changed something, and rolls it back if it
- * fails.
+ * Runs `work`, and rolls back its changes if it throws. Use it for work that may exceed the reply, step or memory limit
+ * after it has changed something.
  */
 function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> {
   const savepoint = c.state.savepoint();
@@ -497,8 +497,8 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   const consumer = groups.findConsumer(group, nameAt(c.args, 4));
   if (consumer === null) return putInt(c.out, 0);
   const [from, to] = groups.pendingRanks(group, consumer);
-  // A pending entry has two records. Each removal also deletes the record that comes before this range, so the range
-  // starts one rank lower each time.
+  // A pending entry has two records: one in this range, and one earlier in the tree. Each removal deletes both, so the
+  // range starts one rank lower each time.
   for (let i = 0; i < to - from; i++) {
     groups.removePending(group, groups.pendingAt(group, from - i).id);
     if (c.shouldPause()) yield;
@@ -508,7 +508,10 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   putInt(c.out, to - from);
 }
 
-/** Maximum charge of a group or consumer. A name is stored in up to two records, and escaping may double its length. */
+/**
+ * The most memory that is counted for a group or consumer. A name is stored in up to two records, and escaping may
+ * double its length.
+ */
 function chargeOfName(args: Arguments, at: number): number {
   const length = 2 * lengthOf(args, at) + NAMED_RECORD_BYTES;
   return 2 * Math.max(chargeOfRecord(length, true), chargeOfRecord(Math.min(length, INLINE_BYTES_MAX), true));
@@ -557,7 +560,7 @@ export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
     arity: -7,
     flags: ['write', 'blocking', 'movablekeys'],
     // Redis reports these keys as read-only, which lets a user with only read permission take entries from other
-    // consumers.
+    // consumers. Quorate requires write permission too.
     keys: [{ ...streamKeys(4), uses: KeyUse.read | KeyUse.write, isWritten: true }],
     complexity: 'O(log N) for each entry',
     summary: 'Deliver entries of streams to a consumer of a group, or wait for one',

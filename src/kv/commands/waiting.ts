@@ -45,7 +45,8 @@ export function beginReadiness(w: ByteWriter): void {
 }
 
 /**
- * Encodes a blocking command with only the key in argument `keyAt`. For a stream, `id` is the ID after which to read.
+ * Encodes a copy of a blocking command that keeps only one of its keys, the one in argument `keyAt`. For a stream, `id`
+ * is the ID after which to read.
  */
 export function encodeForKey(
   w: ByteWriter,

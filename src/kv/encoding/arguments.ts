@@ -40,8 +40,8 @@ export class EncodedArguments implements Arguments {
     return this;
   }
 
-  // An argument past the end is treated as empty. Otherwise its position would be left over from an earlier command,
-  // and would differ between replicas.
+  // An argument past the end is treated as empty. Otherwise this would return a position left over from an earlier
+  // command, which would differ between replicas.
 
   start(index: number): number {
     return index > 0 && index < this.count

@@ -156,7 +156,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *
  * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
  *   a missing key. Errors are returned unchanged.
- * - `nodeSession`: the session belongs to a node. A node settles its pops, and may use capacity that clients can't.
+ * - `nodeSession`: the session belongs to a node, not to an SDK client. A node settles its pops (requests/pops.ts), and
+ *   may use session capacity that clients can't.
  * - `batch`: the transaction is part of an import or a restore, so its keys don't have to stay in one shard.
  */
 export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16 } as const;
@@ -165,7 +166,7 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
 const ROUTE_TAG_AT = 3;
-/** A new shard's route tag. Once the shard's tag has changed, it never gets this value again. */
+/** A new shard's route tag (see `putRouteTag`). Once the shard's tag has changed, it never gets this value again. */
 export const FIRST_ROUTE_TAG = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
@@ -188,8 +189,9 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
 }
 
 /**
- * Sets the request's route tag. The request fails with STALE_MAP if its shard has a different tag. Tag 0 skips this
- * check (docs/decisions/0111-rerouting.md).
+ * Sets the request's route tag, a byte that lets a shard detect a request that was routed with an old shard map. The
+ * request fails with STALE_MAP if the shard's own tag is different. Tag 0 skips this check
+ * (docs/decisions/0111-rerouting.md).
  */
 export function putRouteTag(bytes: Uint8Array, commandStart: number, tag: number): void {
   bytes[commandStart + ROUTE_TAG_AT] = tag;
@@ -355,7 +357,9 @@ export function putSessionFields(w: ByteWriter, commandStart: number, fields: Se
   w.length = end;
 }
 
-/** Appends the command `bytes[start, end)`, which has no session, and adds these fields. */
+/**
+ * Appends a copy of the command `bytes[start, end)` with these session fields added. The original must have no session.
+ */
 export function appendWithSession(
   w: ByteWriter,
   bytes: Uint8Array,
@@ -540,7 +544,7 @@ export function keyCountOfScriptAt(bytes: Uint8Array, at: number, end: number): 
   return textAt + 4 + readU32(bytes, textAt);
 }
 
-/** The encoding of entries is the same for every state machine. */
+/** Re-exported from `base`, because log entries are encoded the same way for every state machine. */
 export {
   appendCommand,
   beginEntry,
@@ -560,8 +564,8 @@ const COORDINATOR_OPS: readonly number[] = [
 ];
 
 /**
- * Whether the coordinator sends this op during a hand-over. Clients can't send these ops, so they are accepted even
- * while a restore blocks client requests.
+ * Whether the coordinator sends this op during a hand-over. These ops never come from clients, so nodes accept them
+ * even while a restore blocks client requests.
  */
 export function isCoordinatorOp(op: number): boolean {
   return COORDINATOR_OPS.includes(op);

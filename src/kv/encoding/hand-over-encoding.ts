@@ -77,15 +77,15 @@ export class Tally {
 }
 
 /**
- * The totals at the end of a copy. A summary that comes from a source describes the source when it was sealed. In a
- * summary that is sent to a shard, `lastVersion` and `timestampMs` are lower bounds for the shard's future versions and
- * time, and `tally` counts the keys that the shard gives up.
+ * The totals at the end of a hand-over's copy. In a `readBatch` result, they describe the source shard at the time when
+ * it was sealed. In a `receive` command, `lastVersion` and `timestampMs` are lower bounds for the receiving shard's
+ * future versions and time, and `tally` counts the keys that this shard hands over to others.
  */
 export interface Summary {
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly tally: Tally;
-  /** A target merges these links into its own. */
+  /** Keys that requests have used together. A target shard merges these links into its own. */
   readonly links: readonly LinkedKeys[];
 }
 
@@ -148,7 +148,7 @@ export interface OwnershipStatus {
   readonly isDropping: boolean;
   /** The number of sessions with unsettled pops, plus the number of unfinished cross-shard transactions. */
   readonly unsettledCount: number;
-  /** Whether the shard owns the keys that the command specified, regardless of the command's epoch. */
+  /** Whether the shard owns the keys that `setOwnership` specified, regardless of that command's epoch. */
   readonly hasSameKeys: boolean;
 }
 
@@ -185,7 +185,7 @@ export const BATCH_RATIO_MAX = 0xffff;
 export interface Batch {
   readonly token: number;
   readonly state: number;
-  /** The bytes in `records`, and the number of keys, that are sent for the first time. */
+  /** The size in bytes and the number of the keys in `records` that are sent for the first time. */
   readonly copiedBytes: number;
   readonly copiedKeys: number;
   /** The fraction of the shard that the copy has visited, from 0 to 1. */

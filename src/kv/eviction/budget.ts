@@ -6,8 +6,8 @@ import type { StoredItem } from '../table/item.js';
 
 export interface Budget {
   /**
-   * The version of the shard's memory share in the meta group, from which this budget was taken. 0 before the first
-   * budget.
+   * The meta group assigns each shard a share of memory. This is the version of that assignment, or 0 before the first
+   * one.
    */
   readonly version: number;
   /** The limit for the sum of the items' charges. 0 means no limit. */

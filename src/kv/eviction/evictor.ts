@@ -239,8 +239,8 @@ class SamplingEvictor implements Evictor {
   }
 
   /**
-   * Returns 1 for the newest item, and 1/2 once as many newer items have been added as the shard holds. Adding an item
-   * uses two versions: one for the write and one for an eviction.
+   * Returns 1 for the newest item, and 1/2 for an item after which the shard has added as many items as it holds.
+   * Adding an item uses two versions: one for the write and one for an eviction.
    */
   private recencyOf(version: number): number {
     const turnover = 2 * this.source.itemCount;

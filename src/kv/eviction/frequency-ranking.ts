@@ -105,12 +105,14 @@ export class FrequencyRanking implements Ranking {
 export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1, evictsOldest: false };
 export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
 
-/** The maximum number of items in a shadow cache. `SHIFT_MIN` also limits its sample to one in four keys. */
+/**
+ * The maximum number of items in a shadow cache. It gets at most one in four keys (`SHIFT_MIN`), so it may be smaller.
+ */
 const CAPACITY_MAX = 512;
 const SHIFT_MIN = 2;
 const CAPACITY_MIN = 16;
 /**
- * The shadow caches are compared in rounds. A round lasts this many sampled reads per item of a shadow cache's
+ * The shadow caches are compared in rounds. The number of sampled reads in a round is this value times a shadow cache's
  * capacity. After each round, the results of earlier rounds are multiplied by `DECAY`.
  */
 const ROUND_READS_PER_SLOT = 4;
@@ -188,7 +190,7 @@ export class AdaptivePolicy {
 
 /** Parameters of the frequency ranking. */
 export interface RankingParameters {
-  /** All counts are halved once per window. A window lasts this many reads times the number of items. */
+  /** All counts are halved once per window. The number of reads in a window is this value times the number of items. */
   readonly windowPerItem: number;
   /** Added to the score of an item that was read since it was created. */
   readonly readBonus: number;
@@ -400,7 +402,10 @@ export class FrequencySketch {
     return 0;
   }
 
-  /** Sets the key's estimate if the key has a counter, or if its bucket has a counter with a lower count. */
+  /**
+   * Sets the key's estimate to `count`. A key without a counter takes over the lowest counter in its bucket, but only
+   * if that counter is below `count`.
+   */
   learn(hash: number, count: number): void {
     let cell = this.find(hash);
     const { cells } = this.buckets;

@@ -57,14 +57,15 @@ export interface ChangesFilter {
   readonly allDatabases?: boolean;
 }
 
-/** Whether any shard may have keys that the filter matches. */
+/** Whether keys that match the filter may be in every shard, so that the watch has to read all shards. */
 export function spansAllShards({ prefixes, allDatabases }: ChangesFilter): boolean {
   return prefixes.length > 0 || allDatabases === true;
 }
 
 /**
- * The part of the watch that `owned` covers. This is the number of owned slots if the watch spans all shards, and
- * otherwise the number of watched keys that are owned. The shares of all shards add up to a constant.
+ * How much of the watch falls on a shard that owns `owned`. For a watch that spans all shards, this is the shard's
+ * number of slots. Otherwise it is the number of watched keys in the shard. The shares of all shards add up to a
+ * constant.
  */
 export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
   if (spansAllShards(filter)) return slotCountOf(owned);

@@ -32,9 +32,9 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * What a command did to a key, for keyspace notifications. `ofKind` derives the name from the event kind, as for
- * strings, and `silent` sends no notification. A number's tens digit is an index into `EVENT_CLASSES`, which gives the
- * event's class letter in `notify-keyspace-events`.
+ * What a command did to a key, for keyspace notifications. With `ofKind`, which string commands use, the notification's
+ * name is derived from the event kind. With `silent`, no notification is sent. A number's tens digit is an index into
+ * `EVENT_CLASSES`, which gives the event's class letter in `notify-keyspace-events`.
  */
 // oxfmt-ignore
 export const EventName = {
@@ -51,8 +51,9 @@ export type EventName = (typeof EventName)[keyof typeof EventName];
 export const EVENT_CLASSES = 'glhszzt';
 
 /**
- * Whether this value is the SDK's placeholder for a running loader (docs/decisions/0119-sdk-values.md). Writing it
- * creates an event named `lease`, so that a watch can hide the event even after the value has been replaced.
+ * Whether this value is the placeholder that the SDK stores while it loads a missing key's real value
+ * (docs/decisions/0119-sdk-values.md). Writing it creates an event named `lease`, so that a watch can hide the event
+ * even after the value has been replaced.
  */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
   return (

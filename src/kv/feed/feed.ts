@@ -60,9 +60,12 @@ export type FeedAnswer =
 
 /** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). */
 export interface KeysChange {
-  /** The epoch of the attempt that committed. It is the same for all participants, and higher for later hand-overs. */
+  /**
+   * The epoch of the hand-over attempt that committed. It is the same in all shards that took part, and higher for
+   * later hand-overs.
+   */
   readonly attempt: MapVersion;
-  /** The shard's epoch afterwards. */
+  /** The shard's epoch (the version of its key ownership) after the change. */
   readonly epoch: MapVersion;
   readonly before: OwnedKeys;
   readonly after: OwnedKeys;
@@ -318,7 +321,8 @@ export interface FeedLimits {
 }
 
 /**
- * An event's four words: hash | position of the key | name, database, kind and key length | entry index modulo 2^32.
+ * The number of 32-bit words per event. They hold, in order: the hash; the key's position; the name, database, kind and
+ * key length; and the entry's index modulo 2^32.
  */
 const SLOT_WORDS = 4;
 const SLOT_BYTES = 4 * SLOT_WORDS;
@@ -329,7 +333,10 @@ const KEY_BYTES_MIN = 1024;
 /** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
 const LOOP_COPY_MAX = 48;
 
-/** A ring doubles until it reaches this size, which indicates that the shard gets a significant number of writes. */
+/**
+ * A ring doubles until it reaches this size. Beyond it, the shard is evidently busy with writes, so the ring grows
+ * faster.
+ */
 const DOUBLED_BYTES_MAX = 16 * 1024;
 
 /**

@@ -69,7 +69,10 @@ function addTransactionGrowth(
   growth.isEstimate = false;
 }
 
-/** The shard reserves memory when it prepares a part, so the later `finish` needs no further memory. */
+/**
+ * Adds the growth of this shard's part of a cross-shard transaction. The shard reserves that memory when it prepares
+ * the part, so the later `finish` needs no further memory.
+ */
 function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
   let hasGuests = false;
   forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
@@ -79,7 +82,7 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
-  // If the part has guests or drains a queue, its memory is checked when it is applied.
+  // If the part uses keys from other shards (guests) or drains a queue, its memory is checked when it is applied.
   growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
@@ -107,16 +110,16 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
 }
 
 /**
- * The rule for the key that the request last passed to `growthOf` writes. Returns null if no rule matches, or if the
- * request writes several keys.
+ * Returns the prefix rule for the key written by the request that was last passed to `growthOf`. Returns null if no
+ * rule matches, or if the request writes several keys.
  */
 function ruleOfWrittenKey(rules: ShardRules): Rule | null {
   return isSingleWrite ? rules.match(args.bytes, args.start(growth.keyAt), args.end(growth.keyAt)) : null;
 }
 
 /**
- * Caps `growth` at the memory left in the written key's prefix. Otherwise, writes that a full prefix will reject would
- * evict other keys, or reserve memory that other writes need.
+ * Caps `growth` at the memory that prefix rules still allow for the written key. Otherwise, a write that will be
+ * rejected because its prefix is full would still evict other keys, or reserve memory that other writes need.
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {

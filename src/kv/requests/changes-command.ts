@@ -79,7 +79,7 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   out.putU32(bodyAt - 4, out.length - bodyAt);
 }
 
-/** See `Changes.prepared`. */
+/** Writes when the shard's oldest and newest unfinished cross-shard writes were prepared (`Changes.prepared`). */
 function putPreparedTimes(out: ByteWriter, { transactions }: ShardState): void {
   let [oldestMs, newestMs] = [Infinity, 0];
   for (const { part, timeMs } of transactions.prepared.values())
@@ -127,8 +127,8 @@ function startOf(
     return last === undefined ? oldest : feed.after(last.version);
   }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
-  // The feed's window may start after the position even though nothing has changed since. If the versions and terms are
-  // equal, both positions are in the same leader's log, and the read can start at the window's start.
+  // The oldest retained position may be after `position` even though no key changed in between. If the two have the
+  // same version and term, they are in the same leader's log, and the read can start at the oldest position.
   const isAsOldest = position.version === oldest.version && position.term === oldest.term;
   return isAsOldest && position.index < oldest.index ? oldest : position;
 }

@@ -1,7 +1,9 @@
 /**
  * The commands that a shard runs during a hand-over (docs/decisions/0110-hand-over.md). Their encoding is in
- * encoding/hand-over-encoding.ts. Each command carries the epoch of its attempt, and has no effect in any other epoch.
- * All of them are safe to repeat.
+ * encoding/hand-over-encoding.ts. Each attempt at a hand-over has its own number, the epoch. A command carries its
+ * attempt's epoch, and has no effect in any other epoch. All commands are safe to repeat.
+ *
+ * A *stray* is a key that the shard stores but doesn't own.
  */
 import {
   activeLinks,
@@ -57,7 +59,10 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
 }
 
-/** The result depends on what this replica has sent before, so the command never runs in the log. */
+/**
+ * Reads the next batch of keys to hand over. The result depends on what this replica has sent before, so the command
+ * never runs in the log.
+ */
 export function runReadBatch({ reader, out }: CommandContext, { state }: LocalState): void {
   const [epoch, token, copyBytesMax] = [reader.u64(), reader.u64(), reader.u32()];
   expectEnd(reader);
@@ -101,7 +106,8 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const isNext = number === handOver.receivedCount && !handOver.isPrepared;
   if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
   if (isNext) {
-    // A transaction that has locked the whole shard must finish on the keys that it saw.
+    // The last batch lets the hand-over commit. It must wait while a transaction has locked the whole shard, because
+    // the set of keys that the shard owns must not change during that transaction.
     const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
     if (handOver.isDropping || mustWait) return putInt(out, Receipt.dropping);
     if (reader.remaining > 0 && last === null && isFull(state)) return putInt(out, Receipt.full);

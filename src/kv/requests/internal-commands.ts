@@ -197,7 +197,10 @@ export function encodeAddLinks(w: ByteWriter, links: readonly LinkedKeys[]): voi
   putLinks(w, links);
 }
 
-/** The links count as used now, regardless of the clock on the replica that found them. */
+/**
+ * Records links, which describe keys that were used together across slots. They are stamped with the log's time, not
+ * with the time on the replica that found them.
+ */
 export function runAddLinks({ reader, out }: CommandContext, state: ShardState): void {
   const links = readLinks(reader).map((link) => ({ ...link, usedMs: state.timestampMs }));
   expectEnd(reader);

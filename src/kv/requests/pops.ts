@@ -34,8 +34,8 @@ import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
 /**
- * What a write takes out of a shard. With `value`, its reply may be the only copy of some data. The same is true with
- * `pop`, but the command can also be undone.
+ * What a write takes out of a shard. `value` means that the write's reply may be the only copy of some data. `pop`
+ * means the same, for a command that can be undone.
  */
 export const Taking = { nothing: 0, value: 1, pop: 2 } as const;
 export type Taking = (typeof Taking)[keyof typeof Taking];
@@ -53,7 +53,8 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 
 /**
  * Whether the op only completes writes that were already admitted. Rejecting such an op could lose or duplicate popped
- * elements, or leave keys locked. It could also stall a hand-over, which would leave a merged shard on disk.
+ * elements, or leave keys locked. It could also stall a hand-over, so that a shard that was merged into another would
+ * stay on disk.
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
@@ -281,8 +282,8 @@ export function readPutBackResult(
 }
 
 /**
- * Undoes the request's pops in order. Stops at the first `undo` in the request that is for a key that the shard doesn't
- * serve.
+ * Undoes the request's pops in order. Stops at the first pop that comes with an undo record for a key that the shard
+ * doesn't serve.
  */
 export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;

@@ -270,8 +270,8 @@ export class RequestRunner {
       case Op.skipVersions:
         return runSkipVersions(context, state);
       case Op.resolve:
-        // If the session had a reply for this sequence number, `admit` would have returned it. The session now keeps
-        // this error as the reply, so the write can't be applied later.
+        // `resolve` asks for an earlier write's reply. If the session had that reply, `admit` would have returned it.
+        // The session now keeps this error as the reply, so the write can't be applied later.
         expectEnd(context.reader);
         return putError(out, KvError.notApplied);
       case Op.settle:
@@ -285,7 +285,10 @@ export class RequestRunner {
     }
   }
 
-  /** Writes the failure directly. Throwing would be too slow when a whole pipeline of requests is rejected at once. */
+  /**
+   * Rejects the request with `STALE_MAP`. It writes the error instead of throwing it, which would be too slow when a
+   * whole pipeline of requests is rejected at once.
+   */
   private refuseStale(): void {
     this.isInSession = false;
     this.pop = null;

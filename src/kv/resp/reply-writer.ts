@@ -346,7 +346,7 @@ export class ResultEncoder {
     }
   }
 
-  /** Appends the reply for a `KvError` without a text of its own. */
+  /** Appends the reply for a `KvError` other than `KvError.other`, which carries its own text. */
   encodeError(w: ByteWriter, error: number, name: string): Outcome {
     if (error === KvError.scriptMissing) this.onScriptMissing();
     writeError(w, kvErrorText(error, name));

@@ -34,8 +34,8 @@ export interface RuleOptions {
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
   /**
-   * Whether to put back pops that a dead node left unsettled. A rule also does this if a rule with a shorter matching
-   * prefix does. Default: false.
+   * Whether to put popped elements back if the node that popped them dies before it confirms their delivery. A rule
+   * inherits this from rules with shorter matching prefixes. Default: false.
    */
   readonly redeliver?: boolean;
 }

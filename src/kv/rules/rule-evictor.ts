@@ -19,11 +19,14 @@ import type { RuleUsage } from './rule-usage.js';
  * that pipelines its writes.
  */
 const PAGES_MAX = 512;
-/** The search stops after this many pages if it finds less than one item per page. */
+/** The search stops after this many pages if it has found less than one candidate per page on average. */
 const SPARSE_PAGES_MAX = 128;
 /** The maximum sample size. It bounds the work of the log entry, which evicts up to half of the sample. */
 const SAMPLE_ITEMS_MAX = 4096;
-/** A sample is complete once it has this multiple of the bytes to evict, and at least `SAMPLE_ITEMS_MIN` items. */
+/**
+ * A sample is complete once its size is this many times the bytes to evict, and it has at least `SAMPLE_ITEMS_MIN`
+ * items.
+ */
 const SAMPLE_FACTOR = 8;
 const SAMPLE_ITEMS_MIN = 32;
 /** A search that wraps around twice has covered the whole table. */

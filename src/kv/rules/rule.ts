@@ -31,9 +31,12 @@ export class Rule {
    * A write is rejected if it would raise the combined usage of both tiers above this value. Infinity means no limit.
    */
   readonly ceilingBytes: number;
-  /** Chooses among the items in memory; null unless the rule evicts or demotes to stay within a limit. Not part of the state. */
+  /**
+   * Chooses which in-memory items to evict or move to disk. Null unless the rule does either to stay within a limit.
+   * Not part of the state.
+   */
   readonly evictor: RuleEvictor | null = null;
-  /** Chooses among the items on disk; null unless the rule evicts. */
+  /** Chooses which items on disk to evict. Null unless the rule evicts. */
   readonly coldEvictor: RuleEvictor | null = null;
   /** The number of writes rejected since the node last collected this count. Not part of the state. */
   refusedWrites = 0;
@@ -62,7 +65,7 @@ export class Rule {
     this.evictor.searchAgain();
   }
 
-  /** How many bytes of items in memory the rule has to evict, or to move to its disk. */
+  /** How many bytes of items in memory the rule has to evict or move to disk. */
   get excessBytes(): number {
     const { usage } = this;
     if (this.evictor === null) return 0;

@@ -15,7 +15,10 @@ const ENTRY_BYTES = 1024;
 interface Entry {
   readonly text: Uint8Array;
   readonly compiled: CompiledScript;
-  /** Scripts that are known to have this text. SHA-1 collisions can be constructed, so the digest alone isn't enough. */
+  /**
+   * The `Script` objects whose text has already been found equal to `text`. SHA-1 collisions can be constructed, so an
+   * equal digest isn't enough.
+   */
   readonly verified: WeakSet<Script>;
   /** Whether the entry was used since the last eviction pass. */
   isUsed: boolean;

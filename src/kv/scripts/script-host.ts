@@ -209,7 +209,10 @@ export class ShardScriptHost implements ScriptHost {
     return runCommand(c, command, args);
   };
 
-  /** As in Redis, a shard that is out of memory rejects only the commands that need more memory. */
+  /**
+   * Whether the command must be rejected for lack of memory. As in Redis, this applies only to commands that need more
+   * memory.
+   */
   private exceedsMemory(command: Command, args: Arguments): boolean {
     if (!command.isWrite || this.context.ignoresLimits) return false;
     estimate.reset().add(command, args, this.database, null);

@@ -25,8 +25,8 @@ import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 /** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
 /**
- * Compiling shortens the time slice by this much per byte. It isn't charged to the budget, because only replicas that
- * haven't cached the script compile it.
+ * Compiling a script shortens the time slice by this many steps per byte. They aren't charged to the work budget,
+ * because only the replicas that haven't cached the script compile it.
  */
 const COMPILE_STEPS_PER_BYTE = 10;
 /** Every request is charged for the part of a script's text beyond this length, as if the script had to be compiled. */
@@ -39,7 +39,7 @@ const LONG_TEXT_STEPS_PER_BYTE = 2;
 const KEPT_TEXT_BYTES_MIN = 256;
 const COMPILED_RULES_MAX = 32;
 
-/** The request names a script that the shard does not have. It is rolled back as a whole. */
+/** The request names a script that the shard does not have. The whole request is rolled back. */
 export class MissingScriptError extends Error {
   override readonly name = 'MissingScriptError';
 }
@@ -87,8 +87,9 @@ export class TransactionScripts {
   }
 
   /**
-   * A transaction keeps its compiled scripts, and is charged for their memory. Otherwise its scripts could keep
-   * evicting each other from the cache, and the repeated compiling wouldn't be charged.
+   * Returns the compiled script or an error message. A transaction keeps its compiled scripts, and is charged for their
+   * memory. Otherwise its scripts could keep evicting each other from the node's cache, and the repeated compiling
+   * wouldn't be charged.
    */
   compile(runner: ScriptRunner, script: Script, budget: WorkBudget): CompiledScript | string {
     if (script.text.length < KEPT_TEXT_BYTES_MIN) return runner.compile(script, budget);

@@ -24,7 +24,9 @@ export class HandOverState {
   isBroken = false;
   /** The number of `receive` commands applied in this attempt. */
   receivedCount = 0;
-  /** The highest version that a source has used. */
+  /**
+   * The highest item version that any source shard has used. After a commit, this shard's versions continue above it.
+   */
   versionFloor = 0;
   strays = new Tally();
   /** The keys that become strays if the attempt commits. Known once the shard is prepared. */

@@ -64,8 +64,8 @@ export class KeyLinks {
       const link = list[i] as LinkedKeys;
       const { prefix } = link;
       if (prefix.length > length || (databases & ~link.databases) !== 0) continue;
-      // While the record has space, keys with a prefix get their own link even if a link without a prefix covers them.
-      // Their own link must remain after that wider link has expired.
+      // Until the limit on prefixes is reached, don't count a database-wide link (no prefix) as covering keys that have
+      // a prefix. They need their own link, which must remain after the database-wide link has expired.
       if (prefix === '' && length > 0 && list.length <= LINKED_PREFIXES_MAX) continue;
       let at = 0;
       while (at < prefix.length && prefix.charCodeAt(at) === bytes[at]) at++;
@@ -106,8 +106,8 @@ export class UsedKeys {
   /** Whether the request needs all its keys in one shard. */
   isTracking = false;
   /**
-   * Set for a script that declares no keys. It is routed to the shard that holds its keys only if those keys have a
-   * placement.
+   * Set for a script that declares no keys. Such a script is routed to the right shard only if the keys that it uses
+   * have a placement.
    */
   needsPlacement = false;
   private slot = NO_KEY_YET;

@@ -129,7 +129,10 @@ export class KeySender {
   private readonly copy = new Lane();
   /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy lane. */
   private readonly largeKeys: KeyName[] = [];
-  /** The target's current version of some large collections, by hash. */
+  /**
+   * For some large collections, the version that the target already has, so that only differences need to be sent.
+   * Keyed by hash.
+   */
   private readonly bases = new Map<number, KeptCollection>();
   /**
    * `resentHashes` has the hashes of long strings that were sent as a change. `postponed` has the strings that have
@@ -233,7 +236,8 @@ export class KeySender {
     if (token !== this.token) return token === this.previousToken ? this.batch : null;
     const { changes, copy, shard } = this;
     this.copiedKeys = 0;
-    // A single value can be nearly as large as a whole command, so the lanes take turns while the changes are large.
+    // A single value can be nearly as large as a whole command. So if changes crowded new keys out of the last batch,
+    // this batch gives the space to new keys.
     changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
     this.sendChanges();
     const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;

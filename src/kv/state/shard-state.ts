@@ -427,7 +427,7 @@ export class ShardState {
     return this.databases.toRead(database).find(hash, bytes, start, end, this.found, false);
   }
 
-  /** See `ValueLengths`. Selects the database. */
+  /** The length of the key's value, or 0 if the key is absent. Leaves `database` selected. */
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     const { found } = this;
     if (database >= DATABASE_COUNT) return 0;
@@ -501,8 +501,8 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, EventName.ofKind);
-    // The table may borrow a large value, because it has its own buffer, which is never written to after the item is
-    // replaced.
+    // The table may keep a reference to a large value instead of copying it. The value has its own buffer, which is
+    // never written to after the item is replaced.
     found.isValueRetainable = this.table.canEdit(found);
     this.chargeWrite(found);
     this.table.putAtLookup(found);

@@ -20,7 +20,7 @@ import {
 import { Digest } from '../table/hashing.js';
 import { lockOf, LockTable, type LockSet } from '../lock-table.js';
 
-/** What a part's results depend on, besides its keys. */
+/** What a part's results depend on, besides its keys. A part is the share of a transaction that one shard runs. */
 export interface PartMoment {
   /** The log's time at the transaction's first `prepare` in this shard. */
   readonly timeMs: number;

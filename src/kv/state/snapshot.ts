@@ -438,7 +438,10 @@ function encodeHeader(state: ShardState): Uint8Array {
   return w.take();
 }
 
-/** A loader needs this to know how many items will be in memory. */
+/**
+ * The chunk with the number of cold items, if there are any. A loader needs it to know how many items will be in
+ * memory.
+ */
 function encodeColdCount({ databases: { coldItemCount } }: ShardState): Uint8Array[] {
   if (coldItemCount === 0) return [];
   const w = new ByteWriter(16);

@@ -118,7 +118,7 @@ export class UndoJournal {
       // replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
-      // The steps pay for the copy that an undo makes.
+      // Charge now for the copy that an undo would make.
       state.work.spend(Math.ceil(length / BYTES_PER_STEP), item.version > this.versionBefore ? length : 0);
     } else this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
     item.release();

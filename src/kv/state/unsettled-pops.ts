@@ -11,7 +11,7 @@
 import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
-/** Nodes' pops are rejected while this many bytes are unsettled. */
+/** New pops in nodes' sessions are rejected while the unsettled pops take up this many bytes. */
 const UNSETTLED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;

@@ -1,6 +1,7 @@
 /**
- * The memory shared by all tables in a process. Arenas are divided into slots, and the index divides its slots into
- * frames.
+ * The memory shared by all tables in a process. It consists of large buffers (arenas), which are divided into 64 KiB
+ * slots, unrelated to the cluster's hash slots. A slot holds either a segment of items, or 4 KiB frames for the tables'
+ * indexes.
  */
 import { assert, EMPTY_BYTES, must } from '../../base/index.js';
 
@@ -18,9 +19,9 @@ const RECLAIMED_SLOTS = 64;
 const WASTE_SHARE = 1 / 256;
 const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
 /**
- * While tables are being written to, this many free slots plus a sixteenth of the used slots are kept, since they will
- * be needed soon. Releasing fewer slots wouldn't pay off, because an evacuation occupies an extra arena until the old
- * one is garbage collected.
+ * The number of free slots to keep while tables are being written to, in addition to a sixteenth of the number of used
+ * slots. They will be needed soon. Evacuating an arena to release only a few slots wouldn't pay off, because the
+ * evacuation occupies an extra arena until the old one is garbage collected.
  */
 const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
 const BUSY_FREE_SHARE = 1 / 16;
@@ -88,9 +89,10 @@ export class SegmentArenas {
   private reserve: ArrayBuffer[] | null = null;
 
   /**
-   * Turns bulk allocation of arenas on or off. It is used during node startup. V8 marks its whole heap whenever buffers
-   * have grown by 64 MiB, but only once for buffers that are created together. So while this is on, the number of
-   * buffers is doubled whenever they run out. The cost is that each such step blocks the event loop for longer.
+   * Turns bulk allocation of arenas on or off. It is used during node startup. V8's garbage collector marks the whole
+   * heap whenever buffers have grown by 64 MiB, but only once for buffers that are created together. So while this is
+   * on, the number of buffers is doubled whenever they run out. The cost is that each doubling blocks the event loop
+   * for longer than creating one arena would.
    */
   growInBulk(isOn: boolean): void {
     this.reserve = isOn ? [] : null;

@@ -759,8 +759,8 @@ const BUSY_SHARE = 1 / 8;
 const IDLE_BEGIN_SHARE = 1 / 32;
 const IDLE_END_SHARE = 1 / 256;
 /**
- * The limits for the compaction work per write. They allow more work than is needed to reclaim the write's own garbage,
- * but it still takes far less than a millisecond.
+ * The limits for the compaction work per write. This is more than is needed to reclaim the write's own garbage, but
+ * still takes far less than a millisecond.
  */
 const STEP_ITEMS_MAX = 64;
 const STEP_BYTES_MAX = 64 * 1024;

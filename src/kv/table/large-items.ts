@@ -329,8 +329,8 @@ export class FrozenLargeItems {
   }
 
   /**
-   * Called when a collection has replaced this many bytes of pages. Returns how many of those bytes the view may be
-   * keeping.
+   * Called when a collection has replaced some of its tree pages, with their total size. Returns how many of those
+   * bytes the view may be keeping in memory.
    */
   keepPages(bytes: number): number {
     const kept = Math.min(bytes, this.forestBytes - this.keptPageBytes);

@@ -572,8 +572,8 @@ const HAS_TYPE = 0x4000;
 /** The length of the version field for each form. */
 const FORM_BYTES = [2, 3, 4, 7] as const;
 /**
- * The limits for a version difference that fits into 2, 3 and 4 bytes. The limit is also added as a bias, so that the
- * stored number isn't negative.
+ * A version difference fits into 2, 3 or 4 bytes if it is within these limits. The limit is also added to the
+ * difference as a bias, so that the stored number isn't negative.
  */
 const BIAS_2 = 2 ** 15;
 const BIAS_3 = 2 ** 23;

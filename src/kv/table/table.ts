@@ -34,9 +34,12 @@ export interface Table {
   /** The sum of all items' digests, as two 32-bit lanes (see `Digest`). */
   readonly sumA: number;
   readonly sumB: number;
-  /** False when `sumA` and `sumB` would have to hash edited or borrowed values first. */
+  /** Whether `sumA` and `sumB` are up to date. If not, reading them first hashes the edited or borrowed values. */
   readonly isSummed: boolean;
-  /** Whether any value is still served from its original buffer. See `copyBorrowedPiece`. */
+  /**
+   * Whether any value is borrowed, which means that it is still served from the buffer passed to `put`. See
+   * `copyBorrowedPiece`.
+   */
   readonly isBorrowing: boolean;
   /** All memory of the table, in bytes. */
   readonly memoryBytes: number;

@@ -266,8 +266,8 @@ export class Tree extends Summary {
   }
 
   /**
-   * The rank-dependent change to `sumB` for a first or last record. A first record shifts the ranks of all other
-   * records, and a last record's rank is the number of other records.
+   * The rank-dependent part of the change to `sumB` when the first or last record is added or removed. At the front,
+   * the ranks of all other records shift by one. At the end, the record's rank is the number of other records.
    */
   private shiftOf(count: number, sumA: number, sign: number, a: number, isFirst: boolean): number {
     if (this.isSorted) return 0;

@@ -1,4 +1,8 @@
-/** The checks that a request in a cross-shard transaction runs before it uses a key. See `CommandContext.guard`. */
+/**
+ * The checks that a request in a cross-shard transaction runs before it uses a key (`CommandContext.guard`). A *part*
+ * is the share of the transaction that one shard runs. It runs twice: once when it is prepared, and again after the
+ * commit.
+ */
 import { copyBytes, PlacementHint } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { KvError, Refusal } from '../encoding/result.js';
@@ -23,7 +27,7 @@ export class LockCollector implements KeyGuard {
   constructor(
     protected readonly state: ShardState,
     private readonly isRead: boolean,
-    /** The transaction's earlier part, with the locks that it already holds. */
+    /** The part that this transaction has already prepared in this shard, with its locks, or null. */
     private readonly earlier: PreparedPart | null,
   ) {
     this.locks = new Set(earlier?.locks);

@@ -181,8 +181,8 @@ export class PartRunner {
     }
     const stamp = new ByteWriter(32 + 4 * keys.locks.size);
     stamp.u64(state.lastVersion);
-    // Expired keys that haven't been reaped yet hide the next expiry time. So a read of the whole shard may notice an
-    // expiry only once the key is reaped.
+    // While an expired key hasn't been reaped, `nextDueMs` is in the past and the real next expiry is unknown. So a
+    // read of the whole shard may notice an expiry only once the key is reaped.
     const dueMs = keys.isWholeShard ? state.databases.nextDueMs : Infinity;
     stamp.u64(Math.min(keys.untilMs, dueMs > state.timestampMs ? dueMs : Infinity));
     stamp.u8(keys.isWholeShard ? 1 : 0);
@@ -288,7 +288,7 @@ export class PartRunner {
       if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
-      // Even a read has to write its guests, but only into the scratch state.
+      // Even a read has to store its keys from other shards, but only in the scratch state (guests.ts).
       c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;
@@ -332,7 +332,10 @@ export class PartRunner {
   }
 }
 
-/** The keys of a read that took no locks, and the state that the read saw. */
+/**
+ * Lets `validate` check later whether a read that took no locks is still current. Holds the read's keys and the state
+ * that it saw.
+ */
 export interface ReadStamp extends LockSet {
   readonly version: number;
   /** When the first of its keys expires. */

@@ -44,8 +44,8 @@ export function* runTransaction(
   let watched = reader.u32();
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
-  // Check the writer token. The second run of a cross-shard part (`ignoresLimits`) skips this check, since its first
-  // run passed it.
+  // A writer token, if present, must be that of the writer that is exempt from read-only mode. The second run of a
+  // cross-shard transaction (`ignoresLimits`) skips this check, since its first run passed it.
   let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
   for (let left = watched; left > 0; left--) {
     if (!hasWatchedVersion(c)) isUnchanged = false;
@@ -106,8 +106,8 @@ export function* runTransaction(
 }
 
 /**
- * Reads the watched key that represents a writer, and returns its token. Returns 0 if the next watched key is an
- * ordinary key.
+ * Reads the writer token, which is encoded as the first watched key (see `WRITER_DATABASE`). Returns 0 if that key is
+ * an ordinary key.
  */
 function readWriter(reader: ByteReader): number {
   if (reader.remaining === 0 || reader.buffer[reader.position] !== WRITER_DATABASE) return 0;

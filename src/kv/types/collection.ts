@@ -30,13 +30,13 @@ export interface CollectionHost {
   readonly work: WorkBudget;
   /** A hash from 0 to 2^32 - 1 that is the same on all replicas but that clients can't predict. */
   hash(bytes: Uint8Array, start: number, end: number): number;
-  /** Called before the first change. Returns the stored trees if they may be changed in place, else null. */
+  /** Called before a collection's first change. Returns its stored trees if they may be changed in place, else null. */
   beginEdit(collection: Collection, hasStoredTrees: boolean): Forest | null;
   /** @throws BudgetExceededError */
   shouldPause(): boolean;
 }
 
-/** The cost of cloning the trees and copying one path of their pages. */
+/** The cost of cloning the trees, and of copying the pages on one path from a root to a leaf. */
 const CLONE_STEPS = 200;
 /** The cost of copying a record to the end of a new tree. */
 const APPEND_STEPS = 12;
@@ -83,7 +83,7 @@ export abstract class Collection implements RecordsOwner {
   /** The records of each tree. */
   protected readonly parts: readonly Records[];
   private forest: Forest | null = null;
-  /** Whether the trees are new or cloned, which means that the table doesn't hold them. */
+  /** Whether the trees are new or cloned, which means that the shard's hash table doesn't hold them. */
   private ownsForest = false;
   private isEditable = false;
   /** The tree that `retain` is building. It must be released even if the command never continues. */

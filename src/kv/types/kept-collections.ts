@@ -98,14 +98,17 @@ export class KeptVersions {
     this.kept.push({ database, item: keepItem(item), usedMs: nowMs });
   }
 
-  /** Takes the result of `find` instead of a version, because two keys may have the same version after a hand-over. */
+  /**
+   * Drops a retained version. It is identified by the result of `find` and not by its version number, because two keys
+   * may have the same version number after a hand-over.
+   */
   remove(kept: Item | undefined): void {
     this.dropIf(({ item }) => item === kept);
   }
 
   /**
-   * Drops versions that haven't been used for a while. A retained version only uses memory once its collection changes,
-   * so calling this once per log entry is enough.
+   * Drops versions that haven't been used for a while. Calling this once per log entry is enough: a retained version
+   * takes extra memory only after its collection changes, and every change comes from a log entry.
    */
   onTime(nowMs: number): void {
     if (this.kept.length > 0) this.dropIdleSince(nowMs - KEPT_IDLE_MS_MAX);

@@ -160,7 +160,7 @@ export class StreamId {
     return this.ms.isMax && this.sequence.isMax;
   }
 
-  /** Sets this ID to the lowest (0) or highest (-1) possible ID. */
+  /** Sets this ID to the lowest possible ID if `word` is 0, and to the highest if `word` is -1. */
   fill(word: 0 | -1): this {
     this.ms.setWords(word, word);
     this.sequence.setWords(word, word);
@@ -197,7 +197,7 @@ export class StreamId {
     return this.ms.parse(bytes, start, dash) && (dash === end || this.sequence.parse(bytes, dash + 1, end));
   }
 
-  /** Writes its text at the end of `into`, and returns where it starts. */
+  /** Writes this ID as text at the end of `into`, and returns where the text starts. */
   print(into: Uint8Array): number {
     const dash = this.sequence.print(into, into.length) - 1;
     into[dash] = DASH;

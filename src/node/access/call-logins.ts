@@ -182,7 +182,10 @@ export class CallLogins {
     return this.deps.access.correlationIds.of(traceParent);
   }
 
-  /** `requestId` is the correlation id to use when all calls belong to one HTTP request. */
+  /**
+   * Wraps `control` with the permission check and auditing for this caller. `requestId` is the correlation id to use
+   * when all calls belong to one HTTP request.
+   */
   private controlFor(
     protocol: Client['protocol'],
     { address }: Caller,

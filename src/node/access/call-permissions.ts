@@ -131,7 +131,7 @@ const KEY_REDACTORS: {
     hot: response.hot.map((row) => withoutKey(row, user)),
     big: response.big.map((row) => withoutKey(row, user)),
   }),
-  // Arguments mix keys and values and are truncated, so they are shown only to users who may read all keys.
+  // A slow command's arguments are truncated and mix keys with values, so only users who may read all keys see them.
   slowCommands: (response, user) => {
     if (mayReadAll(EMPTY_BYTES, user)) return response;
     return {
@@ -206,7 +206,10 @@ function mayReadLocked(key: Uint8Array, user: Permissions): boolean {
   return mayRead(key, key.length < LOCKED_KEY_NAME_BYTES_MAX, user);
 }
 
-/** If the key was truncated, the user must be allowed to read every key with that prefix. */
+/**
+ * Whether the user may read the key. For a truncated key, the user must be allowed to read every key that starts with
+ * these bytes.
+ */
 function mayRead(key: Uint8Array, isWhole: boolean, user: Permissions): boolean {
   return isWhole
     ? user.allowsOnKey(commandNamed('get'), KeyUse.read, key, 0, key.length)

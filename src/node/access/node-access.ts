@@ -75,7 +75,7 @@ export class NodeAccess {
     return this.refusalWithoutUsers("put the first user's password in a file (auth.adminPasswordFile)");
   }
 
-  /** Called before the node serves this cluster. Returns the reason it must not, or null. */
+  /** Called before the node serves this cluster. Returns the reason the node must not serve it, or null if it may. */
   join(state: MetaState): QuorateError | null {
     this.onMap(state);
     if (state.users !== undefined) return null;

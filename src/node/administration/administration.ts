@@ -114,7 +114,7 @@ export class Administration {
       case 'admit':
       case 'undrain':
         if (dryRun) reply(null, { plan: null, problems: [] });
-        // The result holds a node id rather than a plan id.
+        // This command's result is a node id rather than a plan id, so `answer` gets 0 as the plan id.
         else coordination.propose(encodeAdmit(request.node), (refusal) => this.answer(refusal, 0, reply));
         return;
       case 'pause':
@@ -192,8 +192,8 @@ export class Administration {
   }
 
   /**
-   * Has a shard skip a request that halted its replicas. `state` is from before the replicas were queried, and the meta
-   * group rejects the command if its state has changed since then.
+   * Makes a shard skip a request that halted its replicas. `state` was read before the replicas are queried. If the
+   * meta group's state changes in the meantime, the meta group rejects the skip.
    */
   private skip(
     state: MetaState,

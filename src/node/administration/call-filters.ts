@@ -66,8 +66,8 @@ export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): C
 
 function answerHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Answered<'hello'>): void {
   const self = deps.selfNow();
-  // Reject a build with a different format here. Otherwise it would try the peer port, which closes the connection
-  // without an error message.
+  // Reject a caller whose build uses an older format here. Otherwise the caller would try the peer port, which closes
+  // the connection without an error message.
   const refusal = formatRefusal(from);
   if (refusal !== null) reply(refusal, null);
   else if (self === null) reply({ code: 'UNAVAILABLE', message: STILL_STARTING }, null);

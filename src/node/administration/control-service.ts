@@ -209,12 +209,13 @@ function storeUsers(
 }
 
 /**
- * Returns the response for an initial node that never received the cluster's initial state, or null for any other
- * caller.
+ * Returns the `join` response for one of the cluster's initial nodes that never received the initial state, or null for
+ * any other caller.
  *
- * If the bootstrap node crashes before it has sent that state to the other nodes, it has no quorum to let them join.
- * After its restart, it therefore sends the state directly, but only to the very processes that it had claimed. This is
- * safe because they were never members, so they can't have forgotten a vote.
+ * If the node that creates the cluster crashes before it has sent that state to the others, the meta group has no
+ * quorum to let them join. After its restart, that node therefore sends the state directly, but only to the same
+ * processes that it created the cluster with. This is safe because they were never members, so they can't have
+ * forgotten a vote.
  */
 function missedInitialState(
   state: MetaState,

@@ -128,7 +128,10 @@ function refusalsOf(
   return [problem, separation].flatMap((refusal) => refusal ?? []);
 }
 
-/** Returns the rejection for a hand-over that would separate linked keys, or null if it wouldn't or is forced. */
+/**
+ * Returns the rejection for a hand-over that would separate linked keys (keys that requests use together). Returns null
+ * if it separates none, or is forced.
+ */
 function separationOf(
   state: MetaState,
   { source, slots, isForced }: SlotHandOver,

@@ -62,7 +62,7 @@ export interface OrdersDeps {
     learner: ReplicaId,
     done: (problem: string | null) => void,
   ) => void;
-  /** See `Lifecycle.succeed`. */
+  /** Replaces a replica whose group lost its quorum with a successor that continues alone. See `Lifecycle.succeed`. */
   readonly succeed: (replica: Replica, successor: Successor, done: (isMade: boolean) => void) => void;
   /** Counts orders that were rejected because of their cluster id, term or configuration version. */
   readonly fenced: (kind: 'wrong_cluster' | 'stale_coordinator' | 'wrong_configuration_version') => Counter;
@@ -137,8 +137,8 @@ export class Orders {
         const absent = order.promote.find((id) => this.isAbsent(replica, id));
         if (absent === undefined) this.exchange(replica, order, reply);
         else {
-          // Don't promote this learner. The voter that it would replace may be one of the last that are still
-          // available.
+          // Don't promote a learner whose node is absent. The voter that it would replace may be one of the last
+          // available voters.
           const message = `${nameOf(order.group)}: replica ${absent}'s node is down or shutting down`;
           reply({ code: 'TARGET_TOO_SLOW', message }, null);
         }
@@ -152,9 +152,10 @@ export class Orders {
   /**
    * Promotes learners and removes replicas in one change.
    *
-   * A learner that has halted still acknowledges entries, so it looks healthy (docs/decisions/0073-apply-failures.md).
-   * After its promotion, it could be rebuilt only if this leader stays in the group and the group can spare a voter. If
-   * that isn't the case, each learner must first prove that it applies the log.
+   * A learner that has halted (its state machine threw) still acknowledges entries, so it looks healthy
+   * (docs/decisions/0073-apply-failures.md). Once promoted, such a replica can be rebuilt only if this leader stays in
+   * the group and the group can spare a voter. Unless both are true, each learner must first prove that it applies the
+   * log.
    */
   private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { promote, remove } = order;
@@ -268,11 +269,11 @@ export class Orders {
   }
 
   /**
-   * Transfers leadership to a replica that stays in the group. `TARGET_TOO_SLOW` is the only failure that means writes
-   * were paused without success.
+   * Transfers leadership to a replica that stays in the group. If the transfer fails after it has paused writes, the
+   * error is `TARGET_TOO_SLOW`. Any other error means that writes weren't paused.
    *
-   * An order that arrives after its move has finished must not pause writes. Such an order is recognized by its older
-   * configuration version.
+   * An order that arrives after its replica move has finished must not pause writes. Such an order is recognized by its
+   * older configuration version.
    */
   private transferLeader(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { remove, pauseMsMax, expectedVersion } = order;
@@ -359,9 +360,9 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 }
 
 /**
- * Returns null if the order's ids and versions are plausible next values for the group. Accepting a far higher number
- * would use up all the numbers in between. A recovery skips some numbers, but no more than nodes accept from each other
- * (docs/decisions/0035-term-jumps.md).
+ * Returns null if the order's replica ids and configuration version are plausible next values for the group. Accepting
+ * a far higher number would use up all the numbers in between. Recovering a group does skip some numbers, but stays
+ * within the jump that nodes accept from each other (docs/decisions/0035-term-jumps.md).
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

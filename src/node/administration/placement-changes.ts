@@ -182,7 +182,8 @@ export class PlacementChanges {
     const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
-    // `NO_HOME` is a slot that no shard owns, so each shard counts all the keys that it has for this placement.
+    // `count` counts the keys that would leave each shard. No shard owns the slot `NO_HOME`, so that includes all of
+    // the new placement's keys.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
       placeIn(homeAmong(counts, current).range),
     );

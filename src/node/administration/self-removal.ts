@@ -26,9 +26,9 @@ export interface SelfDrainDeps {
 }
 
 /**
- * Drains this node when its disk fails its checks repeatedly (docs/decisions/0016-coordinator.md). After the first
- * failure, each corrupt replica is rebuilt on the same node (coordinator/planning/suspect-repair.ts). The same happens
- * after later failures as long as no other node can take the replicas.
+ * Drains this node when its disk fails its checks repeatedly (docs/decisions/0016-coordinator.md). The first failure
+ * causes no drain: each corrupt replica is rebuilt on this node (coordinator/planning/suspect-repair.ts). Later
+ * failures are repaired that way too if no other node can take the replicas.
  *
  * Invariants:
  *   - The node requests a drain only while all other nodes are healthy. Otherwise, several nodes with the same fault

@@ -132,8 +132,8 @@ export class BackupService {
   }
 
   /**
-   * Whether `timeMs` is before the stored time. A stored time in the future is ignored, because it comes from a wrong
-   * clock and must not hide newer records.
+   * Whether `timeMs` is before `knownMs`, the time of the stored record. Returns false if `knownMs` is in the future,
+   * because it then comes from a wrong clock and must not keep newer records from being stored.
    */
   private isBefore(timeMs: number, knownMs = 0): boolean {
     return timeMs < knownMs && knownMs <= this.deps.clock.wallMs();

@@ -67,7 +67,7 @@ export class CheckpointReads {
       if (failure !== null) return fail(failure.message);
       const { bytes = 0, coldBytes = 0 } = replica.machine.figures?.() ?? {};
       file.dataBytes = bytes + coldBytes;
-      // A checkpoint that fills the disk would crash the node.
+      // If a new checkpoint has to be written, check that it fits. Filling the disk would crash the node.
       const isCurrent = replica.checkpoints.pointers[0]?.index === replica.appliedIndex;
       if (!isCurrent && !hasRoomFor(file.dataBytes)) return fail('the disk is nearly full');
       replica.checkpoints.request((outcome) => {

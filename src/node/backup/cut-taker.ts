@@ -1,8 +1,8 @@
 /**
  * Takes a cut: the log positions of all shards at a single point in time, plus the cluster's settings
  * (docs/decisions/0117-cuts.md). It queries the leaders twice. If no position changed in between, all shards were at
- * those positions at the same time. Pausing writes only makes that outcome likely, so any failure just leads to another
- * attempt.
+ * those positions at the same time. Writes are paused between the two queries to make that likely. Correctness doesn't
+ * depend on the pause, so a failure just leads to another attempt.
  */
 import {
   ByteReader,
@@ -72,8 +72,9 @@ export class CutTaker {
   /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * Merged shards that the last attempt turned out to need, because each is the home of a prepared transaction (the
-   * shard that stores its commit record). Other shards without slots aren't queried, because they may be unavailable.
+   * Shards that a merge has emptied, but that the next attempt must query. The last attempt found that each is the home
+   * of a prepared transaction (the shard that stores its commit record). Other emptied shards aren't queried, because
+   * they may be unavailable.
    */
   private mergedHomes: readonly GroupId[] = [];
 
@@ -82,7 +83,10 @@ export class CutTaker {
     private readonly own: WritePauses,
   ) {}
 
-  /** `DEADLINE_EXCEEDED` means that the pause was too short. `refusalIn` checks the cluster state after the cut. */
+  /**
+   * Makes one attempt at a cut. `DEADLINE_EXCEEDED` means that the write pause was too short. `refusalIn` gets the
+   * cluster state after the cut, and can reject the cut.
+   */
   take(
     { pauseMsMax, withUsers = false }: ControlMethods['backupCut']['request'],
     refusalIn: (state: MetaState) => ControlFailure | null,
@@ -166,7 +170,7 @@ export class CutTaker {
     });
   }
 
-  /** Calls `fail` on the first failure, or else `next` after the last response. */
+  /** Sends one step to all leaders. Calls `fail` on the first failure, or else `next` after the last response. */
   private askAll(
     leaders: Leaders,
     step: Step['request']['step'],
@@ -190,7 +194,8 @@ export class CutTaker {
         round.pauseMs = Math.max(round.pauseMs, response.pauseMs);
         if (--waiting === 0) next(round);
       };
-      // A pause that starts after the attempt was abandoned would last until its timeout.
+      // Send no more pauses after a failure. Nothing would resume those shards, so they would stay paused until the
+      // timeout.
       if (step === 'pause' && hasFailed) return;
       const request = { step, shards, pauseMsMax };
       if (leader === host.nodeId) this.own.answer(request, done);

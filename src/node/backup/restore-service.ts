@@ -210,7 +210,7 @@ export class RestoreService {
     });
   }
 
-  /** Returns all records after the last piece, and null before it. */
+  /** Adds a piece to the upload. Returns the upload's records once the last piece has arrived, and null until then. */
   private addPiece(
     { id, offset, totalBytes }: NonNullable<ShardRequest['piece']>,
     bytes: Uint8Array,
@@ -229,7 +229,7 @@ export class RestoreService {
   }
 }
 
-/** The restore record as a conditional write expects it. There, `off` stands for an entry that was never set. */
+/** The stored restore record, as the expected value for a conditional write. `off` means that it was never set. */
 function storedValue({ settings }: MetaState): string {
   return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
 }
@@ -329,7 +329,10 @@ function encodeRecord(
   putNumber(w, Math.min(ms, EXPIRY_MS_MAX));
 }
 
-/** Sums a batch's results: 1 for each key that was written, or the number that a staged piece returns. */
+/**
+ * Sums a batch's results. Each written key counts as 1. A piece of a large collection returns its own number, which is
+ * added as is.
+ */
 function sumOfResults(result: ByteReader): number | ControlFailure {
   if (result.u8() !== Tag.array) return failureOf(result.u8());
   let sum = 0;

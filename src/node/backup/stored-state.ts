@@ -12,8 +12,8 @@ export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
 /**
- * Limits on the last backup's age when `backup.ageMsMax` is `auto`. The first applies to an unscheduled backup. The
- * second is the lowest limit for a scheduled backup.
+ * These two constants limit the last backup's age when `backup.ageMsMax` is `auto`. The first is the limit for an
+ * unscheduled backup. The second is the lowest possible limit for a scheduled one.
  */
 const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
 const SCHEDULED_AGE_MS_MIN = 600_000;

@@ -33,8 +33,8 @@ export class ClusterView {
   readonly hints = new LeaderHints();
   readonly reachability = new Reachability();
   /**
-   * The state from a meta group recovery, if `update` rejected it because it lacks hand-overs that the current state
-   * has. The next update resets this.
+   * The state that `update` rejected because it comes from a meta group recovery and lacks hand-overs that the current
+   * state has. Null if there is none. The next newer state resets this.
    */
   incomplete: MetaState | null = null;
   private current: MetaState;
@@ -80,7 +80,7 @@ export class ClusterView {
     return !isImplausible(known.configurationVersion, configurationVersion);
   }
 
-  /** Returns false if the state wasn't newer than the current one. */
+  /** Adopts the state. Returns false instead if it isn't newer, belongs to another cluster, or is `incomplete`. */
   update(state: MetaState): boolean {
     if (!this.isNewer(state.mapVersion) || state.clusterId !== this.current.clusterId) return false;
     this.incomplete = lacksHandOversOf(state, this.current) ? state : null;
@@ -179,9 +179,9 @@ export interface MemberLivenessDeps {
 }
 
 /**
- * Tracks which cluster members this node receives frames from. Raft groups count only Raft frames when they detect
- * failures, because those are stronger evidence (host/quiescence.ts). Two nodes may have no group in common, though, so
- * here any frame counts as a sign of life.
+ * Tracks which cluster members this node receives frames from. Any frame counts as a sign of life, because two nodes
+ * may have no Raft group in common. The groups' own failure detection is stricter: it counts only Raft frames, which
+ * are stronger evidence (host/quiescence.ts).
  */
 export class MemberLiveness {
   private readonly heardAtMs = new Map<NodeId, MonoMs>();

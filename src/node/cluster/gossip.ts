@@ -111,7 +111,10 @@ export class Gossip {
     this.sendAddresses(peer);
   }
 
-  /** When the users or a shard's key ownership change, the meta group's members notify every node immediately. */
+  /**
+   * If the users or a shard's key ownership changed, and this node has a meta group replica, notifies every node
+   * immediately.
+   */
   onMap(state: MetaState): void {
     const version = urgentVersionOf(state);
     if (version === this.urgentVersion) return;

@@ -21,8 +21,8 @@ const REMOVAL_NOTICE_MS = 10_000;
 interface LaterStart {
   readonly record: AddressRecord;
   /**
-   * False if the node responded at an address where a different node was expected. In that case only its peer address
-   * is known.
+   * True if the node announced these addresses. False if it just responded at an address where a different node was
+   * expected, in which case only the peer address is known to be current.
    */
   readonly isFromNodeItself: boolean;
 }

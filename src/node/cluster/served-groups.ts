@@ -139,7 +139,8 @@ export class ServedGroups {
     if (replica !== null && replica.leaderNode !== 0) return true;
     const leader = view.hints.isFresh(group) ? view.hints.nodeOf(group) : 0;
     if (leader === 0 || leader === nodeId || !this.reached.has(leader)) return false;
-    // The leader's node is up, so a local voter would know if that node were still the leader. The hint is stale.
+    // The hint must be stale. The node that it names is up, so if that node were still the leader, the local voter
+    // would know.
     if (replica !== null && isVoting(replica) && !host.isNodeDown(leader)) return false;
     return this.hasMajority(group);
   }

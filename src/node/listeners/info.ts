@@ -47,8 +47,8 @@ const REDIS_POLICIES = {
 } as const;
 
 /**
- * The memory available for key tables according to the node's own settings. With several processes, this is their
- * total.
+ * The memory available for key tables according to the node's own settings. With `--processes`, the byte limit is the
+ * total for all processes.
  */
 export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
   const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);

@@ -92,7 +92,8 @@ export function adviceFor(
 function unsplitShards({ nodes, state }: Facts): Advice[] {
   const settings = clusterSettingsOf(state);
   const { splitsAutomatically, splitBytes, splitLoad } = settings;
-  // The balancer also splits smaller shards, to fill empty nodes.
+  // With automatic splits, the thresholds are lower, because the balancer also splits smaller shards to fill empty
+  // nodes.
   const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
   const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
   const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {

@@ -206,8 +206,8 @@ export function selectEvents(list: EventList, request: EventsRequest, isStale: b
   );
   const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);
   const cutAtId = chosen.length < matching.length ? chosen.at(-1)?.id : undefined;
-  // `lastId` is where a watcher continues. It may go down, because ids can be lower after the meta group is recovered.
-  // A stale copy must not lower it, though, because that copy may just be behind.
+  // A watcher continues from `lastId`. It may be lower than the watcher's `afterId`, because ids can go down when the
+  // meta group is recovered. A stale copy of the list may just be behind, though, so it must not move the watcher back.
   const lastId = cutAtId ?? (isStale ? Math.max(afterId, list.lastId) : list.lastId);
   const events = chosen.map((event) => ({ ...event, severity: SEVERITIES.get(event.kind) ?? 'info' }));
   return { events, lastId, isStale };

@@ -81,8 +81,8 @@ export class LoadHistory implements NodeService {
 }
 
 /**
- * Returns up to `count` samples, oldest first. Each one merges `merge` consecutive samples, or fewer at the start of
- * the history.
+ * Returns the newest `count` samples at a coarser resolution, oldest first. Each result combines `merge` consecutive
+ * samples, or fewer at the start of the history.
  */
 export function newestSamples(samples: readonly LoadSample[], count: number, merge: number): LoadSample[] {
   const merged: LoadSample[] = [];

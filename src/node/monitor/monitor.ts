@@ -88,8 +88,8 @@ export class Monitor implements NodeService {
   }
 
   /**
-   * Called when shutdown begins. Sends the node's last events without waiting. If there are other nodes, they record
-   * the shutdown.
+   * Called when shutdown begins. Sends the node's last events without waiting. The shutdown itself is recorded here
+   * only in a single-node cluster. In a larger one, the meta group's leader records it.
    */
   onLeaving(): void {
     const { nodeId, view, events } = this.deps;

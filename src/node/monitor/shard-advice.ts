@@ -14,7 +14,7 @@ const SHARDS_NAMED_MAX = 3;
 const SHARDS_PER_NODE_MAX = 4;
 /** Two shards are worth merging if together they stay below this fraction of the split thresholds. */
 const SMALL_RATIO = 1 / 4;
-/** How long a cluster has to fill its shards after its first reads, before merges are recommended. */
+/** Merges are recommended only this long after the cluster's first reads, so that its shards have time to fill. */
 const MEASURED_MS_MIN = 600_000;
 
 export interface ShardFacts {

@@ -55,8 +55,8 @@ interface Watched {
   ratio: number | null;
   isAsking: boolean;
   /**
-   * `formerUses` has the memory reports from before the plan, which may be seconds old. `firstUses` has each shard's
-   * first report after that.
+   * `formerUses` has the memory reports from before the plan, which may be seconds old. `firstUses` has the first newer
+   * report from each shard.
    */
   formerUses?: ReadonlyMap<GroupId, ShardUse>;
   readonly firstUses: Map<GroupId, ShardUse>;
@@ -107,8 +107,8 @@ export class HandOverMemory implements CopyMemory {
   }
 
   /**
-   * Adds the data that the targets have received since their last reports. Otherwise they would lose the memory for
-   * that data when the copy finishes.
+   * Adds the data that the targets have received since their last memory reports. Otherwise, when the copy finishes,
+   * their new memory shares wouldn't cover that data.
    */
   private withUnreported(inputs: ShareInputs): ShareInputs {
     if (this.watched === null) return inputs;
@@ -152,7 +152,8 @@ export class HandOverMemory implements CopyMemory {
     if (inputs === null) return null;
     // Once the copy is running, ignore the estimate. Only data that has actually arrived can cause an abort.
     const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
-    // A shard without a report would count as full, and a new coordinator has few reports at first.
+    // Leave out shards that haven't reported, because they would count as full. A new coordinator has few reports at
+    // first.
     const shares = inputs.shares.filter(({ group }) => inputs.uses.has(group));
     return whyCopyDoesNotFit({ ...inputs, shares, copy: { ...inputs.copy, ratio } });
   }
@@ -166,7 +167,7 @@ export class HandOverMemory implements CopyMemory {
       if (inputs === null || watched.ratio === null || !isCopyGranted(inputs)) return false;
       watched.grantedTo = inputs.copy.targets;
     }
-    // A new attempt starts counting from 0.
+    // A lower byte count means that the copy has started over.
     if (bytes < watched.sent.bytes) watched.reports.clear();
     watched.sent = { keys, bytes };
     watched.starved = watched.grantedTo.filter((group) => {

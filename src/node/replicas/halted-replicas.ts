@@ -121,8 +121,8 @@ export class HaltedReplicas {
   }
 
   /**
-   * Marks abandoned replicas as suspect. An operator can skip a request without waiting for an unreachable replica, and
-   * that replica may have applied the request.
+   * Marks abandoned replicas as suspect. A replica is abandoned if it was unreachable when an operator skipped a
+   * request. It may have applied that request, unlike the other replicas.
    */
   onMap(): void {
     const { host, view } = this.deps;
@@ -215,7 +215,7 @@ export class HaltedReplicas {
     }
     const leader = healthy.find(({ role }) => role === 'leader');
     if (leader === undefined || !canDoWithout(id, index, leader.configuration, others)) return;
-    // While the entry is in the leader's log, the successor would replay it instead of getting a snapshot.
+    // While the entry is in the leader's log, the rebuilt replica would replay it instead of getting a snapshot.
     if (leader.firstIndex <= index) return this.requestCheckpoint(leader);
     if (checks.fenceHere(replica, `it failed to apply entry ${index}`)) {
       // A fenced replica requests a successor when it gets a heartbeat. A quiesced shard sends none, so wake it by
@@ -230,8 +230,9 @@ export class HaltedReplicas {
   }
 
   /**
-   * Has the leader write a checkpoint, so that it can truncate its log. It truncates only up to the older of its two
-   * checkpoints. A mark is appended first, so that an idle shard has something new to checkpoint.
+   * Makes the leader write a checkpoint, so that it can truncate its log. The log is truncated only up to the older of
+   * the leader's two checkpoints. A mark (an entry that changes nothing) is appended first, so that an idle shard has
+   * something new to checkpoint.
    */
   private requestCheckpoint({ group, replica, leaderNode }: ReplicaStatus): void {
     const { calls } = this.deps;

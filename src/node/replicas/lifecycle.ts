@@ -122,8 +122,8 @@ export class Lifecycle {
     if (this.busy.has(group)) return;
     const old = host.replica(group);
     if (to <= store.tombstoneOf(group)) {
-      // The leader still counts a replica that this node has replaced, and the successor is gone too. Unless this node
-      // requests a new successor, the old replica would remain a member forever.
+      // The leader still counts a replica that this node deleted to make way for a successor, and that successor is
+      // gone too. Unless this node requests a new successor, the old replica would remain a member forever.
       if (old === null && message.type === 'heartbeat') this.askForSuccessor(group, message, from);
       return;
     }
@@ -183,8 +183,8 @@ export class Lifecycle {
       this.inventedMembers.set(group, known);
     if (replica.id > highestId || configurationVersion <= version) return;
     if (replicas.some(({ replica: id }) => id === replica.id)) return;
-    // After the meta group is recovered, the replicas that were left out may still have a leader. The recovered state
-    // overrides what they report.
+    // After the meta group is recovered, the replicas that were left out may still have a leader that counts this
+    // replica as a member. The recovered state takes precedence, so that leader isn't asked.
     const isRecovered = group === META_GROUP && configurationVersion - version >= VERSION_GAP;
     this.notePossibleRemoval(replica, configurationVersion, isRecovered);
   }
@@ -197,7 +197,8 @@ export class Lifecycle {
   removeLeftovers(state: MetaState, node: NodeId): void {
     const { host, store } = this.deps;
     const gone = [...store.recovered.tombstones.keys()];
-    // A log that lost batches doesn't show which groups have files, and neither does a new log in an old directory.
+    // Consider all groups if the log can't show which ones have files, because it lost batches or is a new log in an
+    // old directory.
     if (store.hasLostBatches || store.recovered.groups.length === 0) {
       gone.push(META_GROUP, ...state.shards.map(({ id }) => id));
     }
@@ -466,10 +467,13 @@ export class Lifecycle {
 }
 
 /**
- * Whether the replica existed on this node before and was lost with the disk. There are two signs of that. First, its
- * leader may send a commit index, and a leader never sends one beyond what the replica has acknowledged. Second, the
- * local suspect replica may list it as a member on this node. That information can only come from the lost replica's
- * records, because a suspect replica accepts no entries.
+ * Whether the replica that the message is for existed on this node before, and was lost with the disk. Either of these
+ * shows that it did:
+ *
+ *   - The leader's heartbeat has a commit index above 0. A leader never sends one beyond what the replica has
+ *     acknowledged.
+ *   - The configuration of `old`, the local suspect replica, lists the replica on this node. A suspect replica accepts
+ *     no entries, so that configuration can only come from the lost replica's records.
  */
 function wasHere(message: Message, old: Replica | null): boolean {
   if (message.type === 'heartbeat' && message.commit > 0) return true;

@@ -44,7 +44,10 @@ import { HandOverMemory, needsMemory, type HandOverMemoryDeps } from './copy-mem
 
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
-/** Maximum hashes sent per shard per second, to keep the frame small. */
+/**
+ * The most key hashes that a shard's leader sends per second to tell its followers which items are being read. The
+ * limit keeps the frame small.
+ */
 const ACCESS_STATS_MAX = 512;
 const DIVIDE_MS = 30_000;
 /** Delay between a change and the next reallocation. It is long enough for a new cluster's first reports to arrive. */

@@ -277,7 +277,7 @@ export class ReplicaChecks {
         configurationVersion: configuration.version,
         isCorrupt: target.isCorrupt,
       };
-      // A fenced replica requests a successor when it gets a heartbeat.
+      // Wake the group afterward, because a fenced replica requests a successor only when it gets a heartbeat.
       calls.ask(target.node, 'fence', request, WAIT_MS, () => {
         if (!this.isStopped && leader.serves) leader.quiescence.wake(false);
       });
@@ -285,7 +285,8 @@ export class ReplicaChecks {
   }
 
   /**
-   * An odd leader transfers leadership to a healthy voter. `own` is the leader's state if it must be fenced afterward.
+   * Transfers leadership from an odd leader to a healthy voter. `own` is the leader's state if the leader must be
+   * fenced afterward, and null otherwise.
    */
   private stepAside(leader: Replica, soundVoters: readonly number[], own: ReplicaState | null): void {
     const { host, verifier, view } = this.deps;

@@ -92,7 +92,9 @@ export class ReplicaLoader {
     SHARED_ARENAS.growInBulk(false);
   }
 
-  /** The record that holds a suspect replica's id may be corrupt. In that case, the id comes from the cluster state. */
+  /**
+   * Loads a replica if its id is known. If the log record with the id is corrupt, the id comes from the cluster state.
+   */
   private loadKnown(recovered: RecoveredGroup, next: () => void): void {
     const { host, view, logger } = this.deps;
     const { group } = recovered;

@@ -24,7 +24,7 @@ import type {
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
 
-/** How much longer this node waits for a response than the other node's own timeout. */
+/** When this node calls another node, it waits this much longer than the timeout that it gave that node. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;

@@ -225,7 +225,8 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
   const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
   if (placed.some((placement) => prefix.startsWith(placement.prefix))) return 1;
   if (handOver === undefined || handOver.placements === null) return slotCountOf(slots) / SLOT_COUNT;
-  // After the commit, the previous placements are unknown, so any shard may still hold the prefix's keys.
+  // Once a placement change has committed, the previous placements are unknown. Any shard may still hold the prefix's
+  // keys, so every shard gets the full limit.
   const isComing = (placement: KeyPlacement): boolean =>
     hasSlot(slots, placement.slot) &&
     (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));

@@ -39,7 +39,7 @@ import type { NodeCalls } from '../cluster/node-calls.js';
 /** Time between attempts to append a mark. */
 const RETRY_MS = 100;
 const MARK_CALL_MS = 3000;
-/** How much longer this node waits for a response than the other node's own timeout. */
+/** When this node calls another node, it waits this much longer than the timeout that it gave that node. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;

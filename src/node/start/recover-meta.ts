@@ -145,7 +145,7 @@ function recoverIn(
   });
 }
 
-/** Whether a version is from a recovery with a higher number. */
+/** Whether configuration version `version` belongs to a history with a higher number than version `than` does. */
 function isLater(version: number, than: number): boolean {
   return historyOf({ configurationVersion: version }) > historyOf({ configurationVersion: than });
 }

@@ -48,7 +48,7 @@ const CATCH_UP_MS = 30_000;
 /** How often the request to retain logs is renewed. This is one tenth of the time for which nodes retain them. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
-/** A cut fails once it has found this many times that the nodes have already discarded the same shard's log. */
+/** A cut fails after this many attempts in which the nodes had already discarded the same shard's log. */
 const LOSSES_MAX = 3;
 /**
  * A busy node takes a while to serve each page, so several logs are read at once. Each buffers up to one part in
@@ -83,7 +83,7 @@ export class BackupWriter {
   private readonly pace: Pace;
   private readonly key: BackupKey | null;
   private chains = new Map<GroupId, Chain>();
-  /** The shards that need a chain. */
+  /** The shards whose checkpoint and log must be in the backup. */
   private wanted: readonly GroupId[];
   /** The shard whose checkpoint is being copied. */
   private copying: GroupId | null = null;

@@ -150,7 +150,7 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
     await target.remove(manifestName(id));
     for (const name of (await target.sizes()).keys()) if (backupIdOf(name) === id) await target.remove(name);
   } catch (error) {
-    // Report the backup's own failure instead. Files without a manifest are harmless.
+    // Ignore a failed cleanup, so that the caller reports why the backup failed. Files without a manifest are harmless.
     if (!QuorateError.is(error)) throw error;
   }
 }

@@ -122,7 +122,7 @@ export function chooseCut(
   const [id, number = '0'] = wanted?.split('@') ?? [];
   const backup = chooseManifest(target, catalog, id, note);
   if (at !== undefined) {
-    // After a restore, the new cluster often archives to the same target as the old one.
+    // Search other clusters' cuts too, because a restored cluster often archives to the same target as the old one.
     const others = id === undefined ? catalog.manifests.toReversed() : [];
     for (const clusterId of new Set([backup, ...others].map((each) => each.clusterId))) {
       const cut = cutAt(cutsOfCluster(catalog, clusterId), at);

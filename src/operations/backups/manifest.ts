@@ -89,12 +89,18 @@ export function manifestName(id: string): string {
 
 const padded = (cut: number): string => String(cut).padStart(6, '0');
 
-/** `serial` is never reused, so a failed write that arrives late can't replace a good file. */
+/**
+ * The name of a backup's data file. `serial` is never reused, so a write that was given up on but arrives late can't
+ * replace a good file.
+ */
 export function dataName(id: string, cut: number, serial: number, kind: string): string {
   return cut === 0 && kind !== 'log' ? `${id}/${kind}` : `${id}/${padded(cut)}-${serial}.${kind}`;
 }
 
-/** The name contains everything that a listing needs. `fileCount` is the number of files written for the cut. */
+/**
+ * The name of a cut's manifest, which contains everything needed to list the cut. `fileCount` is the number of files
+ * written for the cut.
+ */
 export function cutName({ id, cut, cutMs }: Manifest, fileCount: number): string {
   return cut === 0 ? manifestName(id) : `${id}/${padded(cut)}.${cutMs}.${fileCount}.cut`;
 }

@@ -65,7 +65,9 @@ export class KeySelection {
     this.isRebased = ttl === 'rebase';
   }
 
-  /** `cutMs` is the time of the key's shard at the cut. */
+  /**
+   * Considers one key of the backup for the restore. `cutMs` is the time on the clock of the key's shard at the cut.
+   */
   offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView): void {
     const { prefix, isRebased } = this;
     const prefixEnd = item.keyStart + prefix.length;

@@ -25,10 +25,13 @@ import {
   type Manifest,
 } from './manifest.js';
 
-/** Larger than the manifest of 16,384 shards with all their files. */
+/** The size limit for a manifest. It is enough for 16,384 shards with all their files. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Each request to S3 takes a round trip, and an archive has tens of thousands of small parts. */
+/**
+ * Requests run concurrently, because each one to S3 takes a round trip, and an archive has tens of thousands of small
+ * parts.
+ */
 const REQUESTS_AT_ONCE = 16;
 
 export interface BackupAdapters {

@@ -19,7 +19,7 @@ import {
 import type { Tally } from './tally.js';
 import { ALL_SLOTS, DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
-/** Every follower's read-only reason starts with this text. */
+/** While `quorate follow` runs, the reason in the cluster's `readOnly` setting starts with this text. */
 export const FOLLOWING = 'it follows ';
 
 export interface ClaimOptions {
@@ -175,8 +175,8 @@ export class Claim {
           throw new QuorateError('REFUSED', 'clients are writing to the cluster', { next: options.advice });
         }
       }
-      // Store the source's name before the first write, so that the cluster remembers it no matter how it becomes
-      // writable.
+      // Store the source's name before the first write. However the cluster is later made writable, it then remembers
+      // that it followed this source.
       if (options.follows !== undefined && !this.hasMarked)
         await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;

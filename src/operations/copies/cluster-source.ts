@@ -65,7 +65,8 @@ export class ClusterSource implements Source {
       onChanges: ({ shard: id, events, resync, handedOver, position: reached }) => {
         epoch = Math.max(epoch, reached.epoch);
         for (const { type, database, key } of events) if (type !== CLEARED) mirror.onChanged(database, key);
-        // A flush applies to this shard's slots, and the target's shards may have different ranges.
+        // A flush clears only this source shard's slots. The target's shards may have different ranges, so the slots
+        // are copied again instead of repeating the flush.
         const isFlushed = events.some(({ type }) => type === CLEARED);
         if (resync)
           this.deps.note(
@@ -110,7 +111,7 @@ export class ClusterSource implements Source {
     this.copies ??= { hasAllSlots: false, placements: bulk.placements, probedAt: Infinity };
     this.copies.hasAllSlots = slots === ALL_SLOTS;
     this.copies.probedAt = Infinity;
-    // A placed key is not in the shard of its hash slot.
+    // With placements, a key may be in a different shard than its hash slot suggests, so prune all slots.
     mirror.prune(bulk.placements.isEmpty ? slots : ALL_SLOTS);
     mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, pagesOf(bulk, slots));
   }

@@ -118,7 +118,7 @@ export class Mirror {
    */
   prune(slots: SlotRange): boolean {
     const { target } = this;
-    // Skipped keys aren't in the target, but they may have been deleted from the source too.
+    // Scanning the target won't find skipped keys, so read them again to learn whether the source has deleted them.
     for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
       this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));

@@ -71,13 +71,14 @@ export class Tally {
     private readonly onNewReason: (sentence: string) => void = () => undefined,
   ) {}
 
-  /** Nothing was skipped, and nothing is in doubt. */
+  /** Whether no key was skipped and there are no warnings. */
   get isComplete(): boolean {
     return this.skipped.size === 0 && this.warnings.size === 0;
   }
 
   /**
-   * Records why the copy may be missing data, or clears that doubt if `text` is null. Each topic has at most one text.
+   * Records a warning that the copy may be missing data, or clears it if `text` is null. Each topic has at most one
+   * warning.
    */
   setWarning(topic: string, text: string | null): void {
     if (text !== null && !this.warnings.has(topic)) this.onNewReason(text);
@@ -137,7 +138,7 @@ export class Tally {
     };
   }
 
-  /** Describes everything that was skipped or is in doubt, in one line. Null if the copy is complete. */
+  /** Describes all skipped keys and warnings in one line. Null if the copy is complete. */
   problemsText(): string | null {
     const skipped = [...this.skipped.values()].map(
       ({ reason, keys, examples }) =>

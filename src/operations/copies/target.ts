@@ -110,7 +110,7 @@ export class Target {
     const isInside = (key: Uint8Array): boolean =>
       firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot && !this.store.isStaging(key, writer);
     for (const database of choice === null ? DATABASES : [choice.to]) {
-      // A placed key is not in the shard of its hash slot.
+      // With placements, a key may be in a different shard than its hash slot suggests, so scan all slots.
       const slots = this.store.placements.isEmpty ? { firstSlot, lastSlot } : ALL_SLOTS;
       for await (const keys of this.store.keysOf(slots, database))
         yield { database: choice?.from ?? database, keys: keys.filter(isInside) };

@@ -14,8 +14,8 @@ const SAFE_REPLICAS = 3;
 
 export function findInCluster(facts: Facts): Finding[] {
   const { cluster, settings } = facts;
-  // A coordinator that has lost quorum may still respond for a while. Without a coordinator, nothing else can be
-  // repaired.
+  // Without a coordinator, nothing else can be repaired, so report only that. Check the meta group's quorum too,
+  // because a coordinator that has lost it may still respond for a while.
   if (cluster === null || findWeakShards(cluster).lost.some(({ id }) => id === META_GROUP))
     return [withoutCoordinator(facts)];
   return [

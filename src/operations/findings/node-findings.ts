@@ -25,7 +25,7 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   return nodes.flatMap((node) => {
     const isSilent = dead.has(node.id) || (cluster === null && node.status === null);
-    // A cluster finding already covers this node, but the cluster secret may be the cause.
+    // A cluster finding already reports this silent node. Check only its cluster secret, which may be the cause.
     if (isSilent) return checkSecret(node);
     const { id, metrics } = node;
     const failing = checkFailures(node, cluster);
@@ -109,7 +109,8 @@ function checkClients(id: number, metrics: MetricsPage): Finding[] {
 }
 
 /**
- * Compares with the median of all clocks, including the node's own. With three nodes, only the wrong one is reported.
+ * Compares the node's clock with the median of all clocks, including its own. If one of three nodes has a wrong clock,
+ * only that node is reported.
  */
 function checkClock(id: number, metrics: MetricsPage): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);

@@ -33,10 +33,10 @@ export class ClusterMember {
   map: RoutingMap | null = null;
   private node: InProcessNode | null = null;
   private network: PartitionedNetwork | null = null;
-  /** True if the most recently requested change is a start. */
+  /** True if the most recent request was to start the node, rather than to stop or kill it. */
   private isWanted = false;
   private earlierFailure: QuorateError | null = null;
-  /** The most recently requested change. Each change waits for the previous one. */
+  /** The most recently requested start, stop or kill. Each waits for the previous one. */
   private changing: Promise<unknown> = Promise.resolve();
 
   constructor(

@@ -1,7 +1,7 @@
 /**
  * One run of a node inside an application's process, for `quorate/embedded` and `quorate/testing`. It is the same node
- * as in a server, with the same ports, but it leaves the process alone. It installs no handlers and changes no
- * priorities or V8 flags, and a fatal error stops only the node.
+ * as in a server, with the same disk and network adapters, but it leaves the process alone. It installs no process-wide
+ * handlers and changes no priorities or V8 flags, and a fatal error stops only the node.
  */
 import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';
@@ -48,7 +48,7 @@ export interface InProcessNodeDeps {
   readonly clock: Clock;
   readonly log: (entry: LogEntry) => void;
   readonly joinToken?: string | undefined;
-  /** Modifies the ports before they are passed to the node. */
+  /** Modifies the ports (the interfaces to the clock, disk and network) before they are passed to the node. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
   /** Called when the node's in-memory cluster is lost. The owner should kill the node and start a new one. */
   readonly onClusterLost: () => void;
@@ -56,7 +56,7 @@ export interface InProcessNodeDeps {
 
 export class InProcessNode {
   /**
-   * Resolves once the node has stopped and everything is closed, with the fatal error or with null after `stop` or
+   * Resolves once the node has stopped and everything is closed. The value is the fatal error, or null after `stop` or
    * `kill`.
    */
   readonly ended: Promise<QuorateError | null>;
@@ -91,7 +91,7 @@ export class InProcessNode {
     });
     const real = createNodePorts(settings, {
       clock,
-      // Adapters use `soon` to report that they have closed, which happens after the node has stopped.
+      // `soon` must keep working after the node has stopped, because adapters use it to report that they have closed.
       timers: { after: life.timers.after, soon: systemTimers.soon },
       environment: { [JOIN_TOKEN_VARIABLE]: joinToken },
       logger,
@@ -190,7 +190,7 @@ function loggerOver(log: (entry: LogEntry) => void, lowest: LogEntry['level'], s
   };
 }
 
-// Keeps two nodes in one process from opening the same data directory. The store's lock can't do that, because it
+// Keeps two nodes in one process from opening the same data directory. LevelDB's file lock can't do that, because it
 // belongs to the whole process, and a second attempt to acquire it even releases it.
 
 /** All copies of this module share the set. */

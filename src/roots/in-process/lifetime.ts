@@ -138,7 +138,10 @@ export class Lifetime {
 
 type Listening = (error: Error | null, bound: string, close: CloseListener) => void;
 
-/** Ties a node's ports to its lifetime, so that every call into the node is guarded. */
+/**
+ * Wraps a node's ports (its interfaces to the clock, disk and network), so that none of them calls into the node after
+ * `life` has ended.
+ */
 export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
   const listen = (done: Listening, begin: (done: Listening) => void): void =>
     life.work(done, (listening) =>

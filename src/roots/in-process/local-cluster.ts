@@ -195,8 +195,8 @@ export class LocalCluster implements TestCluster {
     for (let i = 0; i < count; i++) this.reserved.push(await reserveAddresses());
     const all = this.reserved.map(({ addresses }) => addresses.grpc);
     for (const [i, { addresses }] of this.reserved.entries()) {
-      // On disk, the last node creates the cluster with all the nodes in its join list. In memory, the nodes bootstrap
-      // on their own.
+      // With disk storage, the last node creates the cluster from itself and the nodes in its join list. With memory
+      // storage, the nodes bootstrap on their own.
       const own =
         this.directory === null
           ? { storage, shards, replicas, join: all }

@@ -56,7 +56,10 @@ export function createSessionStore<Store extends BaseStore>(
   }
 
   class QuorateStore extends (expressSession.Store as abstract new () => BaseStore) {
-    /** express-session copies the result of `get` into a new object, which it saves later. */
+    /**
+     * Carries the stored id over to the new object. express-session copies the result of `get` into this object, and
+     * saves it later.
+     */
     override createSession(request: never, stored: never): object {
       const session = super.createSession(request, stored);
       const id = storedIds.get(stored);

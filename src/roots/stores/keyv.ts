@@ -9,7 +9,7 @@ import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
  * There is no `setMany`. Keyv then calls `set` for all entries at once, and the client batches them.
  */
 export class KeyvQuorate {
-  /** Keyv offers `iterator()` only for stores whose dialect is on its built-in list. */
+  /** The store claims to be Redis, because Keyv offers `iterator()` only for dialects on its built-in list. */
   readonly opts = { dialect: 'redis' };
   /** Set by Keyv, so each `Keyv` needs its own store. The stores can share one client. */
   namespace: string | undefined;

@@ -27,7 +27,8 @@ export function checkPrefix(name: string, given: string): void {
 }
 
 /**
- * The host libraries use 0 for "never expires", and allow fractions. A negative TTL becomes the shortest possible one.
+ * Converts a TTL from Keyv or unstorage, which use 0 for "never expires" and allow fractions. A negative TTL becomes
+ * the shortest possible one.
  */
 export function expiryOf(ttlMs: number | undefined): ExpiryOptions {
   return !ttlMs || ttlMs === Infinity ? {} : { ttl: Math.max(1, Math.ceil(ttlMs)) };

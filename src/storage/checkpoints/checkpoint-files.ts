@@ -42,7 +42,10 @@ export class CheckpointsInUse {
     this.temporary.delete(`${group}/${name}`);
   }
 
-  /** Protects a file that is about to get its final name, until a checkpoint at least as new has been recorded. */
+  /**
+   * Protects a file that is about to get its final name from deletion. The protection lasts until a checkpoint at least
+   * as new has been recorded.
+   */
   beginFile(group: GroupId, file: string): void {
     this.unrecorded.add(`${group}/${file}`);
   }

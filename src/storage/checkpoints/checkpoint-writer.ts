@@ -296,7 +296,7 @@ const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
  * Wraps a large file so that it is fsynced as it grows instead of once at the end. Otherwise the disk would write
  * everything at once and delay the log's fsyncs on the same disk (on ext4, they share a journal).
  *
- * Some writes to the returned file complete only once all earlier bytes are durable.
+ * A write that triggers an fsync completes only after that fsync.
  */
 export function fsyncIncrementally(file: OpenFile): OpenFile {
   let unsyncedBytes = 0;

@@ -159,7 +159,7 @@ export class Drains {
     runSteps(steps, (error) => {
       this.relocation = 'read';
       if (error instanceof StorageError) {
-        // The replica becomes suspect when it needs the entry, or at the next startup.
+        // Don't mark the replica as suspect here. That happens when it needs the corrupt entry, or at the next startup.
         sparse.isDamaged = true;
         this.deps.logger.error('corrupt log records', { error: error.message });
       } else this.failure ??= error;

@@ -194,9 +194,9 @@ export class Generations {
   }
 
   /**
-   * Returns the generation whose runs should be relocated, or null if there is none. If the closed generations are less
-   * than half full on average, it is the emptiest of them. A recently closed generation isn't counted
-   * (`RELOCATION_DELAY_MS`). If there is such a generation, the result is `later` instead of null.
+   * Returns the generation whose runs should be relocated: the emptiest closed generation, if the closed generations
+   * are less than half full on average. A recently closed generation isn't counted (`RELOCATION_DELAY_MS`). With
+   * nothing to relocate now, returns `later` if a recently closed generation was left out, and otherwise null.
    */
   findSparse(): Generation | 'later' | null {
     const { lastClosed } = this;

@@ -220,8 +220,8 @@ export class NodeLogStore implements LogStore {
       replica,
       hardState,
       configuration,
-      // The core uses this index only as a lower bound for the commit index. 0 is enough, because the hard state has
-      // the current commit index.
+      // The Raft core uses this index only as a lower bound for the commit index. 0 is enough, because the hard state
+      // has the current commit index.
       configurationIndex: 0,
       truncatedIndex,
       truncatedTerm,

@@ -76,8 +76,8 @@ export class LogWriter {
 
   private readonly drains: Drains;
   /**
-   * Logs whose hard state has changed since the last drain. A hard state changes too often to encode a state store
-   * record every time, so the drain encodes it.
+   * Logs whose hard state has changed since the last drain. Hard states change too often to be encoded for the state
+   * store on every change, so each drain encodes the latest ones.
    */
   private readonly changedHardStates = new Set<GroupLog>();
   /** The journal's position when the last drain began. */

@@ -33,7 +33,10 @@ export class LostReplicas {
     return new LostReplicas(refused);
   }
 
-  /** A new loss invalidates earlier rejections, because any replica may have been created and lost since then. */
+  /**
+   * Returns a record with no rejections. A new loss invalidates earlier rejections, because any replica may have been
+   * created and lost since then.
+   */
   static afterNewLoss(): LostReplicas {
     return new LostReplicas(new Map());
   }

@@ -64,7 +64,10 @@ export function openLogStore(
 class Opening {
   private readonly deps: LogStoreDeps & { readonly logDirectory: string };
   private readonly generations: Generations;
-  /** Closes what has been opened so far. These closures must not capture `this`, which holds the journal's contents. */
+  /**
+   * The steps that close what has been opened so far. They must not capture `this`, which would keep the journal's
+   * contents in memory.
+   */
   private readonly closers: Step[] = [];
   // These fields are set by the steps in `run`.
   private hasFormat = false;

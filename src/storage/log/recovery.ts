@@ -184,7 +184,8 @@ export class LogRecovery {
         this.state.delete(key);
       },
     };
-    // After a gap, entries and votes could contradict earlier data, but node values and tombstones are safe to replay.
+    // After a missing batch, later entries and votes could contradict earlier data. Only node values and tombstones are
+    // safe to replay.
     const ignore = (): void => undefined;
     const afterCorruption: JournalVisitor = {
       entry: ignore,

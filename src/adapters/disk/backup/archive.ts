@@ -72,8 +72,9 @@ export function createTarWriter(send: (bytes: Uint8Array) => Promise<void>): Tar
 }
 
 /**
- * Parses the entry at the start of `head`, or returns null if there is no valid header. `offset` is where the entry's
- * content starts. The library sees only these bytes, so a forged extended header can't make it buffer a whole upload.
+ * Parses the tar entry at the start of `head`, or returns null if there is no valid header. `offset` is where the
+ * entry's content starts. `tar-stream` gets only `head`, so a forged extended header can't make it buffer a whole
+ * uploaded archive.
  */
 export function readTarEntry(
   head: Uint8Array,

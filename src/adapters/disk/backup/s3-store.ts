@@ -30,13 +30,13 @@ const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;
 /** A request fails if no data is sent or received for this long. */
 const SILENCE_MS = 60_000;
-/** After the library gives up on a request, the transfer is retried until it has made no progress for this long. */
+/** After the AWS SDK gives up on a request, the transfer is retried until it has made no progress for this long. */
 const OUTAGE_MS_MAX = 300_000;
 const PAUSE_MS_MIN = 50;
 const PAUSE_MS_MAX = 10_000;
 /** The name of the AWS SDK's option for a bucket's region. */
 const LOCATION = 'region';
-/** System error codes and library error names that are worth a retry. */
+/** Matches the system error codes and AWS SDK error names that are worth a retry. */
 const TRANSIENT =
   /^(ECONN(RESET|REFUSED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
 const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
@@ -53,8 +53,8 @@ export class S3Store {
   private readonly usesCrc =
     process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
   /**
-   * Until the store has responded once, a failure is more likely a wrong address than an outage, so it is reported
-   * immediately.
+   * Whether the store has ever responded. Until it has, a failure is more likely a wrong address than an outage, so it
+   * is reported immediately.
    */
   private hasAnswered = false;
 
@@ -212,11 +212,11 @@ async function createClient(): Promise<S3Client> {
   const { env } = process;
   // Disable the AWS SDK's warning about the Node.js version, which only concerns future releases of the SDK.
   env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
-  // The configuration that the library finds on its own, in the environment and the profile.
+  // The configuration that the AWS SDK finds on its own, in the environment and the profile.
   const { config } = new S3Client({});
   const caBundle = env['AWS_CA_BUNDLE'] ?? '';
   return new S3Client({
-    // The library doesn't read `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
+    // The AWS SDK doesn't read `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
     [LOCATION]:
       env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || (await config[LOCATION]().catch(() => 'us-east-1')),
     // S3-compatible stores rarely have a host name for each bucket.
@@ -243,8 +243,8 @@ function readCaBundle(file: string): Buffer {
 }
 
 /**
- * Every part except the last has exactly `PART_BYTES`, as some stores require. The last part is smaller, and may be
- * empty.
+ * Regroups the chunks into parts. Every part except the last has exactly `PART_BYTES`, as some stores require. The last
+ * part is smaller, and may be empty.
  */
 async function* inParts(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Buffer> {
   let held: Uint8Array[] = [];

@@ -1,6 +1,6 @@
 /**
- * The cold tier for a shard that a restore is replaying. It is a single append-only file, created for the first record
- * and unlinked immediately, so that the OS frees it even after a crash.
+ * The cold tier for a shard whose log is being replayed during a restore. It is a single append-only file. The file is
+ * created for the first record and unlinked immediately, so that the OS frees it even after a crash.
  */
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';

@@ -134,7 +134,10 @@ async function runCall(
   return shown;
 }
 
-/** Omits the encoded cluster state, which is only for nodes, and turns the `json` string into an object. */
+/**
+ * Returns the schema of a call's HTTP response. It omits the encoded cluster state, which is only for nodes, and
+ * describes the `json` field as an object instead of a string.
+ */
 function responseSchemaOf(response: JsonMessageType<object>): JsonSchema {
   const whole = response.schema('response');
   const schema = without(whole, whole.properties?.['state']?.format === 'byte' ? ['state'] : []);

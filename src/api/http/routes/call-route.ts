@@ -32,7 +32,7 @@ const ITEMS_PER_TURN = 2048;
 
 const REPLY_TYPES = ['nil', 'status', 'integer', 'double', 'string', 'array', 'set', 'map', 'error'];
 
-/** The schema is recursive, so it is also a named component in the OpenAPI document. */
+/** The schema of a command's reply. It is recursive, so it is also a named component in the OpenAPI document. */
 export const replySchema = () =>
   object(
     { type: oneOf('The type, as in RESP3.', REPLY_TYPES) },

@@ -176,7 +176,7 @@ function repeat(
   round();
 }
 
-/** How long findings are cached for other callers. */
+/** How long the doctor's findings are cached for other callers. */
 export const FINDINGS_KEPT_MS = 2_000;
 
 const findingSchema = () =>

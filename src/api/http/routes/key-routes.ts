@@ -244,7 +244,7 @@ function etagOf(version: number): string {
   return `"${version}"`;
 }
 
-/** The maximum number of shard pages that one request reads. */
+/** The maximum number of pages that one scan request reads from shards. */
 const PAGES_MAX = 32;
 /**
  * A scan stops once its keys reach this size, because the response is encoded in one turn, and a key may take six times
@@ -310,7 +310,7 @@ export const scanRoute = (): Route =>
 
 /**
  * The fields of the next `ScanOperation`. The slots below `firstSlot` have already been scanned. `placementsDigest`
- * identifies the placements that were in effect at the time.
+ * identifies the placements under which they were scanned.
  */
 interface ScanPosition {
   readonly firstSlot: number;

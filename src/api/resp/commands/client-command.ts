@@ -31,7 +31,8 @@ import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 // Helpers that run a CLIENT subcommand on all nodes in the listener's scope, and reply once all nodes have responded.
 
 /**
- * Runs the request, and replies. If no node failed, `write` writes the reply. It may return an outcome other than `ok`.
+ * Runs the request, and replies. If no node failed, `write` writes the reply and may return its outcome, which defaults
+ * to `ok`.
  */
 function replyForClients(
   c: CommandContext,

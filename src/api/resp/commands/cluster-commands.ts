@@ -212,7 +212,7 @@ const CLIENT_MODE = {
   run: (c: CommandContext) => c.replyOk(),
 } as const;
 
-/** This has no effect on a `forward` listener, which sends every command to the leader. */
+/** Runs READONLY or READWRITE. They have no effect on a `forward` listener, which sends every command to the leader. */
 function runReadOnly(c: CommandContext, readOnly: boolean): void {
   c.client.readOnly = readOnly;
   c.replyOk();

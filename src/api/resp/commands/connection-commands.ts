@@ -40,7 +40,7 @@ function runPing(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** A RESP2 subscriber receives everything in the form of a message. */
+/** Replies to PING in the form of a Pub/Sub message, which is the only form that a RESP2 subscriber expects. */
 function runPingOfSubscriber(c: CommandContext): void {
   const { args } = c;
   const w = c.beginReply();

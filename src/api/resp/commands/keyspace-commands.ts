@@ -284,7 +284,10 @@ class RandomKeyScan extends MultiShardScan {
     return false;
   }
 
-  /** All shards were empty, but a hand-over may have moved keys to a shard that had already been queried. */
+  /**
+   * Called after all shards were found empty. Restarts and returns true if there has been a hand-over, which may have
+   * moved keys to a shard that was already queried.
+   */
   private restartIfKeysMoved(): boolean {
     const { c } = this;
     if (c === null || c.server.directory.map().routingVersion === this.routingVersion) return false;

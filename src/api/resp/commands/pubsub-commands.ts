@@ -178,7 +178,10 @@ function runChannels(c: CommandContext, kind: SubscriptionKind): void {
   });
 }
 
-/** A listing may take many turns, and the connection's next commands wait for it. */
+/**
+ * Lists the names that have subscribers, and replies. That may take many event loop turns, and the connection's next
+ * commands wait for it.
+ */
 function replyWithListing(
   c: CommandContext,
   kind: SubscriptionKind,

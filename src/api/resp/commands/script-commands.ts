@@ -201,7 +201,8 @@ const SCRIPT_SERVED: readonly Subcommand[] = [
   { name: 'load', run: runLoad },
   { name: 'exists', run: runExists },
   { name: 'flush', run: runFlush },
-  // A script is aborted after a fraction of a second, and no other command is read while it runs.
+  // There is never a script to kill. No other command is read while a script runs, and a long script is aborted after a
+  // fraction of a second.
   { name: 'kill', run: (c) => c.replyError('NOTBUSY No scripts in execution right now.') },
   { name: 'help', run: runHelp },
 ];

@@ -18,7 +18,7 @@ export interface MultiShardCommand {
    * are buffered for the reply.
    */
   takeResult(part: number, reader: ByteReader, bytesMax: number): boolean;
-  /** Appends the reply of a complete command. After a failure, the encoder has the reason. */
+  /** Appends the reply of a complete command. If the command failed, the reason is stored in `encoder`. */
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome;
 }
 

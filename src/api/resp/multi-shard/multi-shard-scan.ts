@@ -198,14 +198,12 @@ export abstract class KeyScan extends MultiShardScan {
   /** Handles the key `bytes[start, end)`. Returns false if it ended the scan with an error. */
   protected abstract takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean;
 
-  /**
-   * Called after the cursor has advanced past a page, within the slots that the shard owns. Returns true to continue.
-   */
+  /** Called after each page, unless it was the shard's last page in the cursor's range. Returns true to continue. */
   protected abstract onPage(cursor: number): boolean;
 
   /**
-   * Called after the last key of the range's slots that the shard owns. Returns true if the cursor was moved to other
-   * slots and should continue.
+   * Called once the shard has no more keys in the cursor's range. Returns true if the cursor was moved to other slots
+   * and should continue.
    */
   protected abstract onRangeEnd(cursor: number): boolean;
 

@@ -124,7 +124,7 @@ export class ClusterMessages implements BusListener {
   announce(done: () => void): boolean {
     this.scheduleSweep();
     const isKnown = this.interests.add(Interest.messages, done);
-    // The interests in messages and in key changes are announced together, so it is enough to wait for one of them.
+    // This node requests messages and key changes in the same announcement, so it is enough to wait for one of them.
     return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
   }
 

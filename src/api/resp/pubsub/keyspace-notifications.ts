@@ -33,7 +33,10 @@ const notification = (name: string, eventClass: string): Notification => ({
 });
 const DEL = notification('del', 'g');
 
-/** The notifications for changes without a name. As in Redis, a flush has none. */
+/**
+ * The notifications by kind of change, used if a change has no event name of its own. As in Redis, a flush has no
+ * notification.
+ */
 const BY_KIND: ReadonlyMap<number, readonly Notification[]> = new Map([
   [EventKind.set, [notification('set', '$')]],
   [EventKind.expiry, [notification('expire', 'g')]],
@@ -51,7 +54,10 @@ const BY_NAME: ReadonlyMap<number, readonly Notification[]> = new Map(
   ]),
 );
 
-/** A command that removes the last element of a collection also deletes its key. */
+/**
+ * Returns a change's notifications. A command that removes a collection's last element deletes the key, so it also gets
+ * a `del` notification.
+ */
 function notificationsOf(kind: number, name: number): readonly Notification[] {
   if (name === EventName.ofKind || name === EventName.lease) return BY_KIND.get(kind) ?? [];
   const named = BY_NAME.get(name) ?? [];

@@ -122,7 +122,10 @@ export class Tracking implements KeyChangeListener {
     }
   }
 
-  /** After `keysMax` is lowered, one turn may not remove all excess keys. Later reads remove the rest. */
+  /**
+   * Whether to evict a key from the tracking table now. After `keysMax` is lowered, one turn's budget may not be enough
+   * to evict all excess keys. Later reads then evict the rest.
+   */
   private get mustTrim(): boolean {
     const { keys, keysMax, budget } = this;
     return keys.isFull || (keysMax > 0 && keys.count > keysMax && !budget.isSpent);

@@ -47,8 +47,8 @@ export class TransactionReply implements MultiShardCommand {
   /** Called once, when it is known whether the shards ran their commands, and before the reply is written. */
   onDecided: ((hasRun: boolean) => void) | null = null;
   /**
-   * For each command, the part that has its result and its row in the command table. Both are SPECIAL if its reply
-   * isn't a single shard result.
+   * For each command, `parts` gives the part that has its result, and `rows` gives its row in the command table. Both
+   * are SPECIAL if the command's reply isn't a single shard result.
    */
   private readonly parts: number[] = [];
   private readonly rows: number[] = [];
@@ -111,7 +111,9 @@ export class TransactionReply implements MultiShardCommand {
     this.remaining = Math.max(1, writes.length);
   }
 
-  /** Waits for one more result, which contains no reply. */
+  /**
+   * Makes the reply wait for one more result. That result has no content, and only signals that the reply may be sent.
+   */
   expectMore(): void {
     this.remaining++;
   }

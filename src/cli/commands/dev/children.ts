@@ -13,7 +13,10 @@ import { must } from '../../../base/index.js';
 import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import type { PlannedNode } from './plan.js';
 
-/** Longer than a node takes to shut down with the default `shutdown.timeoutMs`. */
+/**
+ * How long a node gets to stop before it is killed. This is longer than a graceful shutdown takes with the default
+ * `shutdown.timeoutMs`.
+ */
 const STOP_MS_MAX = 40_000;
 
 /** What is needed to start this program again as a child process. */
@@ -99,7 +102,8 @@ export class NodeProcess {
 }
 
 /**
- * Passes every address as a flag, so that restarting with different `--base-*` ports overrides the stored addresses.
+ * Returns the arguments that start a node. Every address is passed as a flag, so that a restart with different
+ * `--base-*` ports overrides the stored addresses.
  */
 function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[] {
   const words = ['server', '--data', node.directory];
@@ -135,7 +139,10 @@ function shorten(word: string): string {
   return path.isAbsolute(word) ? path.relative(process.cwd(), word) : word;
 }
 
-/** The TLS variables are meant for clients. If the nodes inherited them, they would use a client's certificate. */
+/**
+ * Returns the environment without the TLS variables. Those are meant for clients, and a node that inherited them would
+ * use a client's certificate.
+ */
 function environmentWithoutTls(): NodeJS.ProcessEnv {
   return Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^QUORATE_(TLS_|AUTH_ADMIN_)/.test(name)),
@@ -145,8 +152,9 @@ function environmentWithoutTls(): NodeJS.ProcessEnv {
 const POLL_MS = 50;
 
 /**
- * The pids of this user's servers with one of these data directories, without their child processes. This finds nodes
- * that the user restarted by hand, which are not children of `quorate dev`. It finds none on systems other than Linux.
+ * Returns the pids of this user's servers that use one of these data directories. A server's own child processes are
+ * left out. This finds nodes that the user restarted by hand, which are not children of `quorate dev`. It finds none on
+ * systems other than Linux.
  */
 export function findServers(platform: Platform, directories: readonly string[]): number[] {
   if (directories.length === 0) return [];

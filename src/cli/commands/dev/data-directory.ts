@@ -29,7 +29,7 @@ const RUNNING_FILE = 'dev.json';
 const OWN_FILE_NAMES =
   /^(n\d+|n\d+\.log(\.old)?|dev\.json|dev-settings\.json|dev\.json\.tmp|dev-settings\.json\.tmp)$/;
 const FORMAT = 1;
-/** A larger log is rotated at the next start, replacing the previously rotated log. */
+/** A node's log file that is larger than this is rotated at the next start, replacing the previously rotated file. */
 const LOG_BYTES_MAX = 16 * 1024 * 1024;
 const CONNECT_MS_MAX = 2_000;
 

@@ -173,7 +173,10 @@ class LocalCluster {
     return this.options.storage === 'memory';
   }
 
-  /** Without `--processes`, a server uses the value stored in its data directory. */
+  /**
+   * Returns a server's flags for running several processes. Without `--processes`, a server uses the value stored in
+   * its data directory.
+   */
   private processFlags({ number }: PlannedNode): string[] {
     const { processes, basePorts, baseProcessPort = basePorts.grpc + PROCESS_PORTS_OFFSET } = this.options;
     if (processes === undefined) return [];
@@ -314,11 +317,14 @@ class LocalCluster {
     this.printNote('all nodes have stopped');
   }
 
-  /** The data directories that no child process is using. The user may have restarted or added those nodes by hand. */
+  /**
+   * The data directories that no child process is using. A node that the user restarted or added by hand may be running
+   * in one of them.
+   */
   private vacatedDirectories(): string[] {
     if (!this.wasReady) return [];
     const inUse = this.children.filter(({ ending }) => !ending).map(({ node }) => node.directory);
-    // An in-memory node creates no directory.
+    // Include the planned nodes, because an in-memory node creates no directory on disk.
     const all = new Set([
       ...this.nodes.map(({ directory }) => directory),
       ...nodeDirectories(this.options.data),

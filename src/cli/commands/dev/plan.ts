@@ -21,7 +21,8 @@ export interface DevOptions {
   /** With `memory`, the directory contains only the nodes' logs. Default: disk. */
   readonly storage?: 'disk' | 'memory';
   /**
-   * Each server's `--processes`, and the first port of the per-process range. Default: same as the last start, or 1.
+   * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports
+   * that those processes use.
    */
   readonly processes?: string | undefined;
   readonly baseProcessPort?: number | undefined;

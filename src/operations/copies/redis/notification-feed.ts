@@ -96,7 +96,7 @@ export class NotificationFeed implements ServerFeed {
     const { mirror } = this.deps;
     if (mirror.isScanning) scan.runningMs = atMs;
     const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (scan.runningMs - scan.beganMs));
-    // When merging, another scan would overwrite what clients have written.
+    // Don't rescan if clients also write to the target (`--merge`), because the scan would overwrite their writes.
     if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.isScanDue = true;
     this.ping = { atMs, isAfterWrites: changes > this.firstChanges, isVerified };
     this.subscriber.send([['PING']]);

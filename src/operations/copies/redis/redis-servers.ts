@@ -158,7 +158,7 @@ export class RedisServers {
     ).flat();
   }
 
-  /** Keys that aren't strings are read again with DUMP. */
+  /** Reads keys from one server with GET. Keys that turn out not to be strings are read again with DUMP. */
   private async readAt(
     address: string,
     database: number,
@@ -278,8 +278,8 @@ async function inDatabase(
 }
 
 /**
- * Yields every key that exists throughout the scan at least once. Anything that can't be verified is recorded as a
- * doubt in the target's tally.
+ * Scans a server's keys. A key that exists throughout the scan is yielded at least once. If the scan can't be verified
+ * as complete, a warning is recorded in the target's tally.
  */
 export async function* scanKeys(connection: RedisConnection, target: Target): AsyncGenerator<KeyPage> {
   for (const database of await databasesOf(connection, target)) {

@@ -73,7 +73,7 @@ export class RedisSource implements Source {
       mirror.target.tally.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
     };
     reportUpstream();
-    // If a primary has disappeared, it may have had changes that were never read.
+    // Resume only if the primaries are the same. One that has disappeared may have had changes that were never read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
     const follow = async (address: string): Promise<never> => {
       const from = isSameShape ? ((position as Positions)[address] ?? null) : null;

@@ -28,7 +28,10 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
   gb: 1024 ** 3,
 };
 
-/** The closest Quorate policy for each Redis eviction policy. It never evicts keys that the Redis policy protects. */
+/**
+ * The closest Quorate policy for each Redis eviction policy. The Quorate policy never evicts keys that the Redis policy
+ * protects.
+ */
 const POLICIES: ReadonlyMap<string, string> = new Map([
   ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
   ['allkeys-lru', 'lru'],

@@ -221,7 +221,9 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
   ];
 }
 
-/** Clients look for a master to send writes to, and every node accepts writes. */
+/**
+ * Reports every node as a master, because clients look for a master to send writes to, and every node accepts writes.
+ */
 function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
   return [
     ['role', 'master'],

@@ -83,7 +83,7 @@ function runWaitAof(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Clients look for a master to send writes to, and every node accepts writes. */
+/** ROLE always replies `master`, because clients look for a master to send writes to, and every node accepts writes. */
 function runRole(c: CommandContext): void {
   const w = c.beginReply();
   writeArray(w, 3);
@@ -98,7 +98,10 @@ function runLastSave(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Checkpoints only speed up the next start. The log on disk already has every acknowledged write. */
+/**
+ * BGSAVE starts writing checkpoints. They only speed up the next start, because the log on disk already has every
+ * acknowledged write.
+ */
 function runBackgroundSave(c: CommandContext): void {
   const { args } = c;
   if (args.count > 2 || (args.count === 2 && !isWord(args, 1, 'schedule'))) return c.replyError(SYNTAX_ERROR);
@@ -123,7 +126,8 @@ function runSave(c: CommandContext): void {
 }
 
 function runMonitor(c: CommandContext): void {
-  // The client must see every command that is sent to any node after the reply.
+  // Delay the reply until the other nodes are reporting their commands, so that the client sees every command that is
+  // sent after the reply.
   if (c.routing.scope === 'cluster' && !c.client.transaction.isOpen)
     holdReplies(c, (done) => c.server.monitors.announce(done));
   c.replyOk();

@@ -44,7 +44,10 @@ function runGet(c: CommandContext): void {
   c.server.node.slowCommands(limit, (commands) => reply((w) => writeEntries(w, commands.map(entryOf))));
 }
 
-/** Redis clients expect six fields, so the node is appended to the client's name. */
+/**
+ * Converts a slow command to a SLOWLOG entry. Redis clients expect six fields, so the node's ID is appended to the
+ * client's name.
+ */
 function entryOf({ node, command, args, durationMicros, clientName, ...slow }: SlowCommandInfo): Entry {
   const texts = [command, ...args.map(textOfBytes)];
   return { ...slow, micros: durationMicros, args: texts, clientName: `${clientName}@node${node}` };

@@ -64,7 +64,7 @@ export class Expression {
 
 interface Local {
   readonly name: Name;
-  /** The previous `Name.local`. */
+  /** The value of `Name.local` before this local was declared. */
   readonly shadowed: number;
   readonly owner: FunctionScope;
   readonly register: number;

@@ -101,7 +101,7 @@ class Parser {
   private readonly code: CodeBuilder;
   /** The name given to locals that the source can't refer to. */
   private readonly hiddenName = new Name('', '<name>');
-  /** The greatest depth so far. */
+  /** The greatest recursion depth so far. Only levels beyond it are charged. */
   private chargedDepth = 0;
 
   /** @param depth The script's current recursion depth (see `DEPTH_MAX`). */

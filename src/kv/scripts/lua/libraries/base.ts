@@ -55,7 +55,7 @@ function* pcall(runtime: Runtime, args: LuaValue[]): Task {
   try {
     return [true, ...(yield new Call(args.shift(), args))];
   } catch (error) {
-    // Redis replaces an error reply, such as that of `redis.call`, with its text.
+    // As in Redis, if the error is a table with an `err` field, as from `redis.call`, return just that field's text.
     const value = caught(error);
     const text = value instanceof LuaTable ? yield* runtime.index(value, 'err') : undefined;
     return [false, typeof text === 'string' || typeof text === 'number' ? text : value];

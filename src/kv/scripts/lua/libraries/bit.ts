@@ -27,7 +27,10 @@ function binary(operation: Operation): NativeBody {
   return (runtime, args) => operation(checkBits(runtime, args, 0), checkBits(runtime, args, 1));
 }
 
-/** Like Redis, it checks the first operand, and then the others from the last one backward. */
+/**
+ * Returns a library function that applies `operation` to any number of operands. As in Redis, the function checks the
+ * first operand, and then the others from the last one backward.
+ */
 function variadic(operation: Operation): NativeBody {
   return (runtime, args) => {
     let bits = checkBits(runtime, args, 0);

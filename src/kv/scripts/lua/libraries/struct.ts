@@ -176,7 +176,7 @@ class PackJob extends FormatJob {
     if (type === 'signed' || type === 'unsigned')
       return packInteger(checkNumber(runtime, args, index), size, order);
     const text = checkString(runtime, args, index);
-    // Redis reports this error for the next argument.
+    // Redis' error message names the argument after this one, so this message does too.
     if (text.length < size) throw runtime.argumentError(index + 1, 'string too short');
     return type === 'chars' ? text.slice(0, size) : text;
   }

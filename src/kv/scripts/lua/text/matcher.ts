@@ -160,8 +160,8 @@ export class Matcher {
   }
 
   /**
-   * Tries the next position that has the text's first byte. It doesn't pass the whole text to `indexOf`, which is only
-   * known to take linear time when it searches for a single byte.
+   * In a plain text search, tries to match at the next occurrence of the text's first byte. `indexOf` gets only that
+   * byte, because it isn't guaranteed to take linear time for a longer text.
    */
   private tryPlainText(): void {
     const { subject, pattern, budget } = this;

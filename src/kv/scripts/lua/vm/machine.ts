@@ -111,7 +111,10 @@ export class Thread extends LuaObject {
   readonly stack: LuaValue[] = [undefined];
   /** The slot after the last of a variable number of values. */
   top = 0;
-  /** This thread's share of the depth counter, and the share of the threads that are waiting for it. */
+  /**
+   * `depth` is this thread's share of the recursion depth (see `DEPTH_MAX`). `outerDepth` is the share of the threads
+   * that are waiting for this one.
+   */
   depth = 0;
   outerDepth = 0;
   /** Frames are charged only when their number reaches a new maximum. */
@@ -227,8 +230,8 @@ export class Machine implements OperatorRuntime {
   }
 
   /**
-   * Creates an error. A message is prefixed with the position of the function that is `level` calls above the running
-   * one, if that function is Lua code.
+   * Creates an error from `value`. A string or number is prefixed with the source position of the function that is
+   * `level` calls above the running one, if that function is Lua code.
    */
   raise(level: number, value: LuaValue): LuaError {
     const message = typeof value === 'number' ? numberToString(value, this.budget) : value;
