@@ -154,7 +154,9 @@ export class SessionWrites {
         answers.fail(
           table.handleOf(row),
           'OUTCOME_UNKNOWN',
-          "the reply was lost, and the node's session has expired",
+          error === KvError.sessionExpired
+            ? "the reply was lost, and the node's session has expired"
+            : 'the reply was lost, and the shard is too busy to look up the outcome',
         );
     } else if (this.mayRepeat(row)) {
       const command = table.commandOf(row) as Uint8Array;
