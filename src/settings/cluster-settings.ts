@@ -361,7 +361,7 @@ export const CLUSTER_SETTINGS = {
     ...ONE_LINE,
   },
   'readOnly.followed': {
-    help: 'the source that this cluster follows or has followed; after a promotion, reset it to allow following again',
+    help: 'the source that this cluster copies from, or used to, with `quorate follow` or `quorate import --follow`; after `quorate promote`, the cluster can follow again only once this setting is reset',
     fallback: OFF,
     ...ONE_LINE,
   },

@@ -38,7 +38,7 @@ export interface ReplicaEntry {
 
 export interface ShardEntry extends SlotRange {
   readonly id: GroupId;
-  /** The map version at which the shard's current ownership of keys took effect (`Ownership.epoch`). Defaults to 0. */
+  /** The map version since which the shard has owned its current keys (`Ownership.epoch`). Defaults to 0. */
   readonly epoch?: MapVersion;
   /** The preferred leader comes first. */
   readonly replicas: readonly ReplicaEntry[];
@@ -63,7 +63,7 @@ export class ShardMap {
     readonly allShards: readonly ShardEntry[],
     /** Maps each key to its slot. */
     readonly placements: KeyPlacements = NO_PLACEMENTS,
-    /** The version at which a key last changed its shard or slot. */
+    /** The latest map version that moved any key to another shard or slot. */
     readonly routingVersion: MapVersion = 0,
     /**
      * How many times the routing has changed in total. `placementChanges` counts the changes that were caused by

@@ -28,8 +28,9 @@ const BLOCK_BYTES = new Map([
 ]);
 
 /**
- * Input above this size, which is one large value, is stored uncompressed. `compress` is synchronous, so it blocks the
- * event loop and delays heartbeats. Compressing an 8 MiB value would take longer than all other work on that value.
+ * `compress` stores input above this size uncompressed. Such input comes from a single large value. `compress` is
+ * synchronous, so it blocks the event loop and delays heartbeats. Compressing an 8 MiB value would take longer than all
+ * other work on that value.
  */
 const COMPRESSED_BYTES_MAX = 1024 * 1024;
 /**

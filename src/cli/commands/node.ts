@@ -85,7 +85,7 @@ export function define(node: Command, { cluster }: CommandSetup): void {
   );
   empty('drain', 'move leaders and replicas off a node').option(
     '--undrain',
-    'with --all-except, put drained nodes on the listed hosts back into service',
+    'with --all-except, also undrain the nodes on the listed hosts',
   );
   defineAdmission('undrain', 'put a drained node back into service', 'undrain');
   empty('remove', 'drain a node and permanently remove it from the cluster');

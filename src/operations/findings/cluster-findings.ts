@@ -284,7 +284,7 @@ function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
   return problem(
     'node_down',
     what,
-    `${again}. If it is permanently lost, ${replacementFirst(member, cluster)}remove it`,
+    `${again}. If it is permanently lost, ${replacementFirst(member, cluster)}remove node ${member.id}`,
     removal(member),
   );
 }
@@ -316,7 +316,7 @@ export function addressTaken(
   return problem(
     'address_taken',
     what,
-    `${again}. Otherwise, ${replacementFirst(member, cluster)}remove it${automatic}`,
+    `${again}. Otherwise, ${replacementFirst(member, cluster)}remove node ${id}${automatic}`,
     removal(member),
   );
 }

@@ -22,8 +22,8 @@ import type { Compressor, Crc32, Files, OpenFile, Timers } from '../../ports/ind
 import type { CheckpointMeta, CheckpointStream } from '../api.js';
 import { StorageError, toError } from '../errors.js';
 
-// Dependencies of a scan, which reads a checkpoint file from start to end and verifies all of it: the header, each
-// frame before and after decompression, the counts, the CRC of the whole file, and that no bytes follow the footer. The
+// A scan reads a checkpoint file from start to end. It verifies the header, each frame before and after decompression,
+// the footer's frame and byte counts, and the CRC of the whole file. It also checks that no bytes follow the footer. The
 // scan yields after each frame and holds only one frame in memory.
 
 export interface ScanDeps {
@@ -222,8 +222,8 @@ type Use = (error: Error | null, bytes: Uint8Array) => void;
 
 /**
  * Reads a file sequentially in parts of any length, and always prefetches the next megabyte so that decoding and
- * reading overlap. It uses double buffering: one buffer is decoded while the other is filled. Memory use is limited to
- * two megabytes or the size of the requested part.
+ * reading overlap. It uses double buffering: one buffer is decoded while the other is filled. Each buffer takes 1.25
+ * MiB, and grows if a requested part is larger than 1 MiB.
  */
 export class ReadAhead {
   /** The offset up to which the file has been read. */

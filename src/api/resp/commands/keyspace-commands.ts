@@ -42,9 +42,9 @@ import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-s
 // A call reads only one shard. If that shard is split during the scan, the scan continues in the part with the lower
 // slots, and then reads the other part from the beginning. After a placement change, the scan restarts.
 //
-// A `moved` listener scans only the shards that its node leads, because a cluster client scans each node separately. A
-// hand-over may move keys to a node that the client has already scanned. So after a hand-over, the scan restarts and
-// covers all shards.
+// A Redis Cluster listener (routing mode `moved`) scans only the shards that its node leads, because a cluster client
+// scans each node separately. A hand-over (a transfer of keys between shards) may move keys to a node that the client
+// has already scanned. So after a hand-over, the scan restarts and covers all shards.
 
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
@@ -150,8 +150,8 @@ class ScanCall extends KeyScan {
       ledShards === null
         ? lastSlot + 1
         : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
-    // The restart cursor has hash 0, so its last slot is ignored. Setting `lastSlot` to 0 only keeps the cursor's
-    // number from being 0, which would end the scan.
+    // The restart cursor has hash 0, so its last slot is ignored. A cursor encodes the number of slots after
+    // `lastSlot`, so `lastSlot: 0` makes it nonzero. A cursor of 0 would end the scan.
     if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
     else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
     else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });

@@ -97,7 +97,7 @@ function readShape(file: string): DirectoryState {
 
 /** Returns the pid of a running node of this directory's cluster, or 0 if there is none. */
 export async function findRunning(data: string): Promise<number> {
-  // After a crash or a reboot, the pid alone may belong to an unrelated process.
+  // Check the port too, because after a crash or a reboot the pid may belong to an unrelated process.
   for (const { pid, grpc } of readRunning(data)) if (isAlive(pid) && (await isListening(grpc))) return pid;
   return 0;
 }
