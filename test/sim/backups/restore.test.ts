@@ -53,7 +53,7 @@ test('H5 a new cluster with a different topology gets keys, databases, settings,
   expect(copy.number('DBSIZE')).toBe(0);
   const { out } = await copy.quorate(RESTORE);
   expect(out).toMatch(
-    /^restored 506 keys.*\nthe keys are as of \S+Z\nincluding these settings and rules: eviction.policy, rule:key:\*\n/,
+    /^restored 506 keys.*\nthe keys are as of \S+Z\nthe restore includes these settings and rules: eviction.policy, rule:key:\*\n/,
   );
   expect(out).toMatch(/skipped memory.max, which is 1gb in the backup.*\nskipped rebalance/);
   expect(copy.contents(keys)).toBe(source.contents(keys));

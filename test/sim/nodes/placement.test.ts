@@ -41,7 +41,7 @@ test('presets place their keys, protect them, and can be run again', async () =>
     /^database 1 is now placed in shard 2\n/,
   );
   expect((await world.quorate('place list')).out).toMatch(
-    /\ndatabase 1 +2 +4096 +never evicted.*\nprefix bull: +1 /,
+    /\ndatabase 1 +2 +4096 +keys are never evicted.*\nprefix bull: +1 /,
   );
 
   // The existing keys determine which shard gets a wider placement.
