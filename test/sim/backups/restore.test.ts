@@ -55,7 +55,9 @@ test('H5 a new cluster with a different topology gets keys, databases, settings,
   expect(out).toMatch(
     /^restored 506 keys.*\nthe keys are as of \S+Z\nthe restore includes these settings and rules: eviction.policy, rule:key:\*\n/,
   );
-  expect(out).toMatch(/skipped memory.max, which is 1gb in the backup.*\nskipped rebalance/);
+  expect(out).toMatch(
+    /skipped the setting memory.max, which is 1gb in the backup.*\nskipped the setting rebalance/,
+  );
   expect(copy.contents(keys)).toBe(source.contents(keys));
   expect(copy.ask(['SELECT', '15'], ['GET', 'far']).join()).toContain('away');
   expect(copy.ask(['AUTH', 'shop', 'old'], ['GET', 'key:1'], ['GET', 'far']).join()).toMatch(
