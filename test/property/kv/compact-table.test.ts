@@ -11,6 +11,9 @@ import { Item } from '../../../src/kv/table/item.js';
 import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
+import { ignoreReusedMemory } from '../../support/table-memory.js';
+
+ignoreReusedMemory();
 
 /** The most items that one write may move, as defined in `compact-table.ts`. */
 const STEP_ITEMS_MAX = 64;
@@ -304,8 +307,7 @@ describe('memory', () => {
     const twin = new Twin(100, HASHER);
     expect(twin.table.memoryBytes).toBeLessThan(256);
     for (let n = 0; n < 50; n++) twin.put(n, 32, 0);
-    const dirtyEnds = twin.table.memoryBytes > SEGMENT_BYTES ? SEGMENT_BYTES : 0; // a segment that another table used
-    expect(twin.table.memoryBytes - dirtyEnds).toBeLessThan(16 * 1024);
+    expect(twin.table.memoryBytes).toBeLessThan(16 * 1024);
     for (let n = 0; n < 50; n++) twin.look(n, true);
     while (twin.table.maintain(100));
     expect(twin.table.memoryBytes).toBeLessThan(256);
@@ -335,9 +337,9 @@ describe('memory', () => {
       if (i % 100 === 0) most = Math.max(most, twin.table.memoryBytes);
     }
     const live = twin.bytes + 9.5 * twin.count;
-    expect(most).toBeLessThan(live * 1.125 + 4 * SEGMENT_BYTES);
+    expect(most).toBeLessThan(live * 1.125 + 2 * SEGMENT_BYTES);
     while (twin.table.maintain(1000));
-    expect(twin.table.memoryBytes).toBeLessThan(live * (1 + 1 / 32) + 2.5 * SEGMENT_BYTES);
+    expect(twin.table.memoryBytes).toBeLessThan(live * (1 + 1 / 32) + 0.5 * SEGMENT_BYTES);
     twin.check();
   });
 });

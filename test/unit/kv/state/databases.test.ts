@@ -3,6 +3,9 @@ import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
+import { ignoreReusedMemory } from '../../../support/table-memory.js';
+
+ignoreReusedMemory();
 
 /** Runs the command in database `n`. */
 function runIn(d: KvDriver, n: number, command: Uint8Array): Shown {
@@ -190,7 +193,6 @@ test('reading an empty database takes no memory', () => {
 });
 
 test('an emptied database frees its memory while the shard is idle, and can be used again', () => {
-  // Database 0 stays empty, because an item's memory use there depends on who used the shared memory before.
   const d = new KvDriver();
   while (d.kv.maintain(100));
   const before = d.kv.memoryBytes;

@@ -7,6 +7,9 @@ import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom, restOf } from '../kv-driver.js';
+import { ignoreReusedMemory } from '../../../support/table-memory.js';
+
+ignoreReusedMemory();
 
 /** The bytes used by the index and by the pages of due items. */
 function besidesItems(table: CompactTable): number {

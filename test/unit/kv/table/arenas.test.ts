@@ -28,3 +28,15 @@ test.for(['freed', 'shrunk'])('an idle arena is evacuated after most of its slot
   for (let calls = 0; calls < 1000 && holders[0]?.bytes === oldBytes; calls++) arenas.reclaim();
   expect(holders[0]?.bytes === oldBytes).toBe(false);
 });
+
+test("a reused slot's resident memory includes the bytes that its previous owner wrote", () => {
+  const arenas = new SegmentArenas();
+  const view = new DataView(new ArrayBuffer(0)) as DataView;
+  const holder = { bytes: EMPTY_BYTES as Uint8Array, view, start: 0, used: 5000 };
+  arenas.allocate(holder);
+  expect(arenas.residentBytesOf(holder)).toBe(5000);
+  arenas.free(holder);
+  holder.used = 100;
+  arenas.allocate(holder);
+  expect(arenas.residentBytesOf(holder)).toBe(5000);
+});

@@ -6,6 +6,9 @@ import { Item } from '../../../../src/kv/table/item.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import type { FrozenItems } from '../../../../src/kv/table/table.js';
 import { latin1 } from '../kv-driver.js';
+import { ignoreReusedMemory } from '../../../support/table-memory.js';
+
+ignoreReusedMemory();
 
 function put(state: ShardState, key: string, value: string, expiryMs = 0): void {
   const [k, v] = [encodeUtf8(key), encodeUtf8(value)];
