@@ -177,7 +177,7 @@ function join(clusterNode: ClusterNode, request: Request<'join'>, reply: Answere
       ? missedInitialState(clusterNode.view.state, clusterNode.options.self, request.from)
       : null;
   if (missed !== null) return reply(null, missed);
-  clusterNode.meta.register(request.from, '', (failure, outcome) => {
+  clusterNode.meta.register(request.from, null, (failure, outcome) => {
     if (outcome === null) return reply(failure, null);
     const { id: nodeId, state } = outcome;
     reply(null, { clusterId: state.clusterId, nodeId, state: encodeMetaState(state) });

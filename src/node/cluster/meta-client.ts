@@ -49,6 +49,7 @@ export interface MetaResult {
 }
 
 type Done = (failure: ControlFailure | null, outcome: MetaResult | null) => void;
+type Fallback = (() => string) | null;
 type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers';
 
 export interface MetaClientDeps {
@@ -61,13 +62,19 @@ export interface MetaClientDeps {
 }
 
 export class MetaClient {
+  /** Whether the last call that had a fallback address went to the known leader instead. */
+  private hasTriedLeader = false;
+
   constructor(private readonly deps: MetaClientDeps) {}
 
   /**
-   * Adds an instance to the cluster as a node, or records its restart. The result has the node id. If this node knows
-   * of no leader, it sends the call to the `fallback` address, and the node there forwards it to the leader.
+   * Adds an instance to the cluster as a node, or records its restart. The result has the node id.
+   *
+   * `fallback` returns the address of a node that can forward the call to the leader. It is used if this node knows of
+   * no leader, or if the previous attempt went to the known leader. A node that its peers reject gets no
+   * gossip, so it would otherwise keep calling a former leader forever.
    */
-  register(instance: Instance, fallback: string, done: Done): void {
+  register(instance: Instance, fallback: Fallback, done: Done): void {
     const { client, self } = this.deps;
     const replica = this.leadingReplica();
     if (replica === null) {
@@ -80,7 +87,7 @@ export class MetaClient {
     });
   }
 
-  private recordStart(instance: Instance, fallback: string, done: Done): void {
+  private recordStart(instance: Instance, fallback: Fallback, done: Done): void {
     const { clusterId } = this.deps.view.state;
     this.change(encodeRegister(instance), 'join', { from: instance, clusterId }, done, fallback);
   }
@@ -130,7 +137,7 @@ export class MetaClient {
     method: M,
     request: ControlMethods[M]['request'],
     done: Done,
-    fallback = '',
+    fallback: Fallback = null,
   ): void {
     const { calls, view, self } = this.deps;
     const replica = this.leadingReplica();
@@ -150,9 +157,11 @@ export class MetaClient {
       else if (state !== null) done(null, { id: 'nodeId' in response ? response.nodeId : 0, state });
       else done({ code: 'OUTCOME_UNKNOWN', message: "the response doesn't include the cluster state" }, null);
     };
-    if (fallback !== '' && calls.otherLeader(META_GROUP) === 0) {
+    if (fallback !== null) this.hasTriedLeader = !this.hasTriedLeader && calls.otherLeader(META_GROUP) !== 0;
+    const address = fallback === null || this.hasTriedLeader ? '' : fallback();
+    if (address !== '') {
       const hello = { from: self, clusterId: view.state.clusterId };
-      calls.askAt(fallback, hello, method, request, CALL_MS, answered);
+      calls.askAt(address, hello, method, request, CALL_MS, answered);
     } else calls.askLeader({ group: META_GROUP, method, request, deadlineMs: CALL_MS, here: null }, answered);
   }
 

@@ -94,7 +94,7 @@ export class NodeRegistration {
   private register(): void {
     const { self, meta, view, logger } = this.deps;
     this.isRegistering = true;
-    meta.register(self, this.nextAddress(), (failure, outcome) => {
+    meta.register(self, this.nextAddress, (failure, outcome) => {
       this.isRegistering = false;
       if (this.isOver) return;
       if (failure !== null && FATAL_REJECTIONS.has(failure.code)) {
@@ -112,17 +112,17 @@ export class NodeRegistration {
   }
 
   /**
-   * The next address to send the registration to. After this node's peer address changes, the node is unreachable and
-   * doesn't learn who the leader is. It therefore tries each of the other nodes in turn.
+   * The next address to send the registration to. A node that was removed, or whose peer address has changed, doesn't
+   * learn who the leader is. It therefore tries each of the other nodes in turn.
    */
-  private nextAddress(): string {
+  private readonly nextAddress = (): string => {
     const { self, nodeId, view, join } = this.deps;
     const known = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
     const addresses = [...new Set([...known.map(({ addresses }) => addresses.grpc), ...join])].filter(
       (address) => address !== self.addresses.grpc,
     );
     return addresses[this.attempts++ % Math.max(1, addresses.length)] ?? '';
-  }
+  };
 
   private end(code: ErrorReason, message: string): void {
     this.isOver = true;

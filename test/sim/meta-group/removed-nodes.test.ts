@@ -3,6 +3,7 @@
  * former peers. It is rejected with a specific error at every start, and does no harm.
  */
 import { expect, test } from 'vitest';
+import { META_GROUP } from '../../../src/base/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
@@ -46,3 +47,22 @@ test('a node that was removed while it was down is rejected ten years later', ()
   expect(world.look()).toEqual(before);
   world.checkWriters();
 });
+
+test.for(['is down', 'was removed too'])(
+  'E250 a removed node is rejected even if the leader in its stored hints %s',
+  (fate) => {
+    const world = new LongLivedWorld(2, 32, { nodes: 5 });
+    const absent = world.machineOf(5);
+    const formerLeader = world.leaderOf(META_GROUP);
+    // A node stores its leader hints 5 s after it starts, and then at most once a minute.
+    world.run(6_000);
+    if (fate === 'was removed too') world.remove(formerLeader.nodeId);
+    world.cluster.crash(absent, 'kill');
+    world.run(1_000);
+    world.remove(5);
+    if (fate === 'is down') world.cluster.crash(formerLeader, 'kill');
+    // The other nodes stop sending gossip to a removed node after 10 s.
+    world.run(15_000);
+    expect(world.rejectionOf(absent)).toBe('NODE_REMOVED');
+  },
+);

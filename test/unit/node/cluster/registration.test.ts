@@ -25,7 +25,7 @@ function world(
     self,
     nodeId: 2,
     view,
-    meta: { register: (_self, address, done) => void asked.push({ address, done }) },
+    meta: { register: (_self, fallback, done) => void asked.push({ address: fallback?.() ?? '', done }) },
     join: ['10.0.0.1:7600'],
     logger: quietLogger,
     giveUpMembership: () => holdsNothing,
