@@ -6,8 +6,8 @@
  * exceptions. While the cluster is migrating to TLS (`isOptional`), it is served in plaintext. With `hasHealthCheck`, a
  * plaintext connection from this machine may make health checks.
  *
- * Invariant: a connection that is neither encrypted nor served is closed within `HANDSHAKE_MS`, or `NODE_HANDSHAKE_MS`
- * on the peer port.
+ * Invariant: a connection is closed if its first byte, or its TLS handshake, takes longer than `HANDSHAKE_MS`
+ * (`NODE_HANDSHAKE_MS` on the peer port). A rejected connection is closed within `HANDSHAKE_MS`.
  */
 import type { Socket } from 'node:net';
 import { createServer, type TLSSocket } from 'node:tls';
@@ -112,7 +112,9 @@ export class TlsAcceptor {
       // Drain the input, because closing a socket with unread bytes would discard the error message.
       socket.resume();
       socket.end(refusal);
-      socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
+      // `socket.setTimeout` would restart whenever the client sends more bytes.
+      const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
+      socket.once('close', () => clearTimeout(timer));
     }
   }
 

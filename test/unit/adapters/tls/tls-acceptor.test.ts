@@ -1,8 +1,9 @@
 /** Which connections a TLS listener accepts, and which errors it sends to the others. */
 import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
-import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { createHttpListeners } from '../../../../src/adapters/http/http-listener.js';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
@@ -88,6 +89,24 @@ describe('a listener with TLS', () => {
     expect(await askTls(address)).toBe('served');
     expect(await askPlain(address)).toBe('-ERR use TLS\r\n');
     expect(warnings).toEqual(["it doesn't use TLS"]);
+  });
+
+  it('closes the connection of a rejected plaintext client that keeps sending', async () => {
+    const address = await listen({ refusal: '-ERR use TLS\r\n' });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    const socket = connectTcp({ ...parseAddress(address), allowHalfOpen: true });
+    onTestFinished(() => {
+      vi.useRealTimers();
+      socket.destroy();
+    });
+    socket.on('error', () => undefined).write('PING\r\n');
+    await once(socket, 'data');
+    vi.advanceTimersByTime(10_000);
+    for (let writes = 0; writes < 10_000 && !socket.destroyed; writes++) {
+      socket.write('PING\r\n');
+      await nextTurn();
+    }
+    expect(socket.destroyed).toBe(true);
   });
 
   it('answers health checks without TLS from this machine, and nothing else on their connection', async () => {
