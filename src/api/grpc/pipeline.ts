@@ -1,6 +1,6 @@
 /**
- * One Pipeline stream. It reads messages of operations, submits them to the gateway, and sends each result when it is
- * ready.
+ * One Pipeline stream. It reads the operations in each message from the client, submits them to the gateway, and sends
+ * each result when it is ready.
  *
  *   open --client half-closes-------> open, not reading --all responded--> ended --> closed
  *     |\--node closes idle streams--> open ------------nothing pending---> ended
@@ -79,7 +79,7 @@ export interface PipelineDeps extends CallDeps {
   onClosed(pipeline: Pipeline): void;
 }
 
-/** The token of an operation that wasn't submitted. */
+/** A token identifies a pending operation (see `PendingOperations`). This value means that it wasn't submitted. */
 const NO_TOKEN = -1;
 
 /**
@@ -117,7 +117,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
   private readonly audited = new Map<number, readonly AuditEvent[]>();
-  /** The pending transactions, scans, clears and generic calls, by token. */
+  /** The pending transactions, scans, clears and generic calls (Redis commands, see command-call.ts), by token. */
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
   /** The result sinks of the pending cross-shard operations (see `submitAtomic`). */
   private readonly atomicSinks = new Set<ResultSink>();
@@ -145,8 +145,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
   /**
-   * The shard of the latest operation since the last response. Its leader needn't be looked up again for the next
-   * operation. That saves most lookups, because the SDK sends each shard's operations together.
+   * The shard of the latest operation since the last response. If the next operation has the same shard, the leader
+   * isn't looked up again. That saves most lookups, because the SDK sends each shard's operations together.
    */
   private lastShard = NO_SHARD;
 
@@ -395,22 +395,23 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. A misrouted
-    // generic call skips this check, because it has no encoded command. Resolving it gives the same result as its first
-    // attempt.
+    // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. The exception is a
+    // generic call that the client routed by the wrong key (`isMisrouted`). It has no encoded command, and a request to
+    // resolve it gets the same result as its first attempt.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? routingRefusal(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
-    // An operation on all keys names no key, so the shard can't detect that the client's map is outdated. Check here.
+    // A shard detects an outdated client map from an operation's keys. An operation on the whole shard lists no keys,
+    // so check the map's version here.
     const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
     return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.routingVersion ? OLD_MAP : null;
   }
 
   /**
-   * Replaces the encoded write with a request for its outcome. The write has passed all checks, so this reveals no more
-   * to the client than a retry would.
+   * Replaces the encoded write with a request for its outcome. The write was encoded first so that it goes through the
+   * usual checks, including ACLs. The outcome therefore reveals no more to the client than a retry would.
    */
   private encodeResolve(): void {
     const { scratch, sessionFields } = this.deps;
@@ -536,7 +537,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
 
   /**
    * Whether a value must be rejected because the client has too many unread results. Pausing the stream isn't enough,
-   * because a value's size is known only after it has been read. By then, thousands of values may be arriving in one
+   * because a value's size is known only when the shard returns it. By then, thousands of values may be arriving in one
    * turn, faster than any client can read them. Rejecting values individually lets the stream and its other operations
    * continue.
    */
@@ -590,6 +591,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();
+    this.slowKeys.clear();
     this.operations = new PendingOperations();
     this.inbox = [];
     this.isInMessage = false;
