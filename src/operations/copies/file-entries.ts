@@ -16,8 +16,8 @@ const AOF_FIRST_BYTES = Buffer.from('*#f');
 const END_MARKER = /^[0-9a-f]{40}$/;
 const END_MARKER_BYTES = 40;
 /**
- * If keys occupy at least `USED_SLOTS_MIN` slots, a run of `SLOT_GAP_MIN` unused slots practically never occurs by
- * chance.
+ * Thresholds for detecting a file from one node of a Redis Cluster. If keys occupy at least `USED_SLOTS_MIN` slots, a
+ * run of `SLOT_GAP_MIN` unused slots practically never occurs by chance.
  */
 const USED_SLOTS_MIN = 500;
 const SLOT_GAP_MIN = SLOT_COUNT / 4;
@@ -43,8 +43,8 @@ export async function* entriesOf(
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
-    // Reject the base file of an append-only file (AOF). Only its name identifies it, because Valkey can reuse a
-    // replication snapshot as the base.
+    // Reject the base file of an append-only file (AOF). The name must be checked, because Valkey can reuse a
+    // replication snapshot as the base, and then nothing in the contents marks the file as a base.
     if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
@@ -84,7 +84,7 @@ function readerFor(firstByte: number, valueBytesMax: number): RdbFile | ExportRe
 function adviceFor(problem: string): string {
   if (problem.includes('append-only'))
     return 'load the whole AOF into a Redis server, and import from that server';
-  if (/unknown (type|opcode)/.test(problem))
+  if (/unknown (value type|opcode)/.test(problem))
     return 'if a newer server wrote it, import from that server with --method scan';
   return 'copy the file again or create a new one; it must be an uncompressed RDB file or the output of `quorate export`';
 }

@@ -174,6 +174,14 @@ describe('an RDB file', () => {
     );
   });
 
+  it.each([
+    ['an unknown type', 'REDIS0099\x63', '--method scan'],
+    ['an AOF', '*2\r\n$6\r\nSELECT\r\n', 'load the whole AOF'],
+    ['a truncated file', 'REDIS0011', 'copy the file again'],
+  ])('is rejected with the right next step for %s', (_, bytes, advice) =>
+    expect(read(Buffer.from(bytes))).rejects.toMatchObject({ next: expect.stringContaining(advice) }),
+  );
+
   it('may end with the marker that a streaming server adds, and with nothing else', async () => {
     const marker = Buffer.from('0123456789abcdef0123456789abcdef01234567');
     const entries = await read(sample('redis-7.0'), marker.subarray(0, 7), marker.subarray(7));
