@@ -11,7 +11,8 @@ COPY src src
 COPY console console
 COPY chaos chaos
 RUN node scripts/build.mjs && npm run sbom
-# Keep only what isn't bundled. Without peerDependenciesMeta, the optional S3 package is required, so it stays.
+# Keep only the packages that aren't bundled. peerDependenciesMeta marks the S3 package as optional, so delete it to
+# keep that package from being pruned.
 RUN npm pkg delete devDependencies peerDependenciesMeta && npm prune
 
 FROM node:26-trixie-slim

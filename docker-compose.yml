@@ -26,7 +26,7 @@ x-node: &node
   restart: unless-stopped
 
 services:
-  # Writes the join token that authenticates the nodes until they have the cluster secret. It is valid for an hour.
+  # Writes a join token that is valid for an hour. The nodes authenticate with it until they have the cluster secret.
   token:
     <<: *quorate
     build: .

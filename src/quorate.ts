@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * The program's entry point. It runs the command line with the real terminal and network, and exits with its exit code.
- * Modules are loaded on demand, because loading the server and gRPC takes longer than printing `--help`.
+ * The program's entry point. It runs the command line with the real terminal and network, and exits with the command's
+ * exit code. Modules are loaded on demand, because loading the server and gRPC takes longer than printing `--help`.
  */
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -12,7 +12,7 @@ export interface Availability {
   readonly outages: readonly Span[];
 }
 
-/** A shard should recover within this time. Shorter pauses come from elections and other load on the machine. */
+/** The shortest pause that counts as an outage. Shorter ones come from elections and other load on the machine. */
 export const OUTAGE_MS_MIN = 1_000;
 
 /** Returns one result per range. `rangeOf` returns the index of a key's range. */

@@ -16,7 +16,10 @@ import {
 import { secondsOf, type Second } from './seconds.js';
 import { groupsServing, replicaNodesOf, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
 
-/** Nodes are identified by their 1-based positions. A replacement node takes its predecessor's position. */
+/**
+ * Nodes are identified by their 1-based positions in the run's list of servers, not by their node IDs. A replacement
+ * node takes its predecessor's position.
+ */
 export interface Report {
   readonly seed: number;
   readonly nodes: number;

@@ -5,7 +5,7 @@ import type { Leadership } from './run-events.js';
 
 export interface ReportedFault extends Span {
   readonly kind: string;
-  /** The affected node's position, or 0 for a cluster-wide fault. */
+  /** The affected node's 1-based position in the run's list of servers, or 0 for a cluster-wide fault. */
   readonly node: number;
 }
 
@@ -29,8 +29,8 @@ export function affectsNode({ kind }: Pick<ReportedFault, 'kind'>): boolean {
 /** A period in which a range accepted no writes. */
 export interface Outage extends Span {
   /**
-   * The shard that owned the range. During a hand-over, this is whichever of the source, the target and the meta group
-   * (0) had the most faulty replicas.
+   * The shard that owned the range. While the range moves between shards, its writes depend on the source shard, the
+   * target shard and the meta group (0). This is then the one with the largest share of faulty replicas.
    */
   readonly shard: number;
   readonly replicas: number;

@@ -1,6 +1,6 @@
 /**
- * Reconstructs a run's events from the once-per-second samples: which shard owned each slot, which node led it and
- * when, and which plans were in progress.
+ * Reconstructs a run's events from the once-per-second samples: which shard owned each slot, which node led that
+ * shard, and which plans (cluster changes, such as draining a node) were in progress.
  */
 import { hasSlot, META_GROUP } from '../../src/base/index.js';
 import { ownerOf } from '../slot-ranges.js';
@@ -54,7 +54,7 @@ export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: 
 export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
   const seen = samples.filter(({ cluster }) => cluster !== null);
   const countBefore = (ms: number): number => seen.filter(({ atMs }) => atMs <= ms).length;
-  // Go back one extra sample, because a sample may describe any moment until the next sample starts.
+  // Go back one extra sample. A sample's time is when its request was sent, so it may show a later state.
   const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
   const groups = new Set(around.flatMap(({ cluster }) => ownerOf(cluster?.shards ?? [], slot)?.id ?? []));
   for (const plan of around.flatMap(({ cluster }) => cluster?.plans ?? [])) {

@@ -22,7 +22,7 @@ const LINES_AT_ONCE = 10_000;
 export function writeReport(directory: string, run: Evidence, report: Report): void {
   const inDirectory = (name: string): string => path.join(directory, name);
   mkdirSync(inDirectory('logs'), { recursive: true });
-  // An earlier run may have had more nodes. Any other files in the directory belong to the user.
+  // Delete the node logs of an earlier run, which may have had more nodes. Keep other files, which belong to the user.
   for (const name of readdirSync(inDirectory('logs')))
     if (/^node-\d+\.log$/.test(name)) rmSync(inDirectory(`logs/${name}`));
   const details = report.checks.flatMap(({ name, problems }) =>

@@ -34,7 +34,7 @@ export function textOf(bytes: Uint8Array, isCut = false): string | null {
   return null;
 }
 
-/** Returns a single line. Binary data, invisible characters and text direction controls are escaped as `\xNN`. */
+/** Formats bytes as one line of text. Binary data, invisible characters and text direction controls become `\xNN`. */
 export function printable(bytes: Uint8Array): string {
   const escaped = (byte: number): string => `\\x${hex(byte, 2)}`;
   return (

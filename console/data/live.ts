@@ -54,7 +54,7 @@ export interface Load {
   readonly shards: readonly { readonly shard: number; readonly items: number; readonly bytes: number }[];
 }
 
-/** While a request is failing, `data` is its last successful response. */
+/** The state of one subscription. While `error` is set, `data` keeps the last value that was received. */
 export interface Followed<T> {
   readonly data?: T;
   readonly error?: Failure;

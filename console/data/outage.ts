@@ -1,4 +1,7 @@
-/** Detects outages. Also works without a coordinator, when the `cluster` request fails or returns stale data. */
+/**
+ * Detects outages. If the meta group has no leader, the `cluster` request fails or returns stale data, so this also
+ * uses the connected node's own status and the list of nodes that don't respond.
+ */
 import { outageOf, outageOfCluster, type KnownCluster, type Outage } from '../../src/operations/health.js';
 import { may, type ResponseOf } from './api.js';
 import { useFollowed, type Load } from './live.js';

@@ -1,4 +1,4 @@
-/** Fetches and displays a string key's value: decoded if the SDK wrote it, and as JSON, text or hex. */
+/** Fetches and displays a string key's value as JSON, text or hex. Values that the SDK wrote are also decoded. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
@@ -75,7 +75,7 @@ export function ValueView({ value: { bytes, isCut, decoded, problem } }: { value
           rows={{
             'SDK encoding': decoded.codec + (decoded.isCompressed ? ', compressed' : ''),
             ...(decoded.tags.length > 0 && { Tags: decoded.tags.join(', ') }),
-            ...(decoded.staleMs > 0 && { Stale: `for the last ${duration(decoded.staleMs)} of the TTL` }),
+            ...(decoded.staleMs > 0 && { Stale: `in the final ${duration(decoded.staleMs)} of the TTL` }),
           }}
         />
       )}

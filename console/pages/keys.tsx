@@ -11,7 +11,10 @@ import { ask } from '../parts/dialog.js';
 import { KeyDetails, pathOf, TTL_FIELD } from './key-details.js';
 import { KeyTree } from './key-tree.js';
 
-/** A search pauses after this many keys or requests, until the user asks for more. This bounds the work on a large cluster. */
+/**
+ * A search pauses after `PAGE_KEYS` keys or `REQUESTS_MAX` requests, until the user asks for more. This bounds the work
+ * on a large cluster.
+ */
 const PAGE_KEYS = 1_000;
 const REQUESTS_MAX = 20;
 const LISTED_MAX = 10_000;

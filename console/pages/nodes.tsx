@@ -187,7 +187,7 @@ function Tile({ row: { id, condition, tone, load, leaders, replicas } }: { row: 
       <span>
         <b>{load ? `${compact(load.requestsPerSecond)}/s` : NONE}</b>{' '}
         <small class="muted">
-          leads {leaders} of {replicas}
+          leads {leaders} of {count(replicas, 'shard')}
         </small>
       </span>
       <Meter

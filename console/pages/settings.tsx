@@ -13,7 +13,7 @@ type Setting = ResponseOf<'config'>['settings'][number];
 
 const RULE = 'rule:';
 const EVICTS = 'If you lower the limit, nodes evict the data that exceeds it.';
-/** Warnings for settings whose change can delete data. The CLI asks for confirmation for the same settings. */
+/** Changing these settings can delete data, so the dialog shows a warning. The CLI also asks for confirmation. */
 const LOSSES: Readonly<Record<string, string>> = {
   replicas: 'If you lower this number, each shard deletes its extra replicas.',
   'memory.max': EVICTS,

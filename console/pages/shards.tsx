@@ -169,7 +169,7 @@ function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefin
 
 const FORCE: Field = {
   name: 'force',
-  label: 'If this separates keys that are used together',
+  label: 'If this separates keys that a command, transaction or script has used together',
   options: [
     { value: 'no', label: 'Stop with an error' },
     { value: 'yes', label: 'Continue (--force)' },

@@ -120,7 +120,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.node }}: free disk space is less than twice the reserve, below which the node rejects writes"
+          summary: "{{ $labels.node }}: free disk space is less than twice the reserve; the node rejects writes once only the reserve is left"
           description: "Next: free up or add disk space."
       - alert: QuorateLogStalled
         expr: quorate_log_write_stalled == 1
@@ -160,7 +160,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.node }}: keys are stuck locked because the shard that decides their transaction isn't responding"
+          summary: "{{ $labels.node }}: keys remain locked because the shard that decides their transaction isn't responding"
           description: "Next: run `quorate doctor` to see the keys, that shard, and which nodes to start."
       - alert: QuorateHandOverStuck
         expr: quorate_hand_over_stalled_seconds > 300

@@ -135,7 +135,7 @@ export const ALERTS: readonly Alert[] = [
     expr: 'quorate_disk_free_bytes < 2 * quorate_disk_reserve_bytes',
     holds: '5m',
     severity: 'ticket',
-    means: 'free disk space is less than twice the reserve, below which the node rejects writes',
+    means: 'free disk space is less than twice the reserve; the node rejects writes once only the reserve is left',
     todo: 'free up or add disk space',
   },
   {
@@ -175,7 +175,7 @@ export const ALERTS: readonly Alert[] = [
     expr: 'quorate_cross_shard_stuck > 0',
     holds: '30s',
     severity: 'page',
-    means: "keys are stuck locked because the shard that decides their transaction isn't responding",
+    means: "keys remain locked because the shard that decides their transaction isn't responding",
     todo: 'run `quorate doctor` to see the keys, that shard, and which nodes to start',
   },
   {

@@ -2,8 +2,8 @@
  * Authenticates clients for all of a node's listeners, and revokes their logins when the user table no longer allows
  * them.
  *
- * Invariant: the user of every open login exists, is enabled, and accepts the login's proof. The only exception is a
- * token that has expired since the last `poll`.
+ * Invariant: the user of every open login exists, is enabled, and still accepts the credential that the client
+ * presented. The only exception is a token that has expired since the last `poll`.
  */
 import {
   ByteWriter,

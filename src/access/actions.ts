@@ -1,6 +1,6 @@
 /**
- * The permissions for administration over gRPC and HTTP. Each is named after the equivalent Redis command, or else as a
- * subcommand of `quorate`. Permissions for key operations come from the command registry.
+ * The permissions for administration over gRPC and HTTP. Each is named after the equivalent Redis command. If Redis has
+ * none, the name has the form `quorate|NAME`. Permissions for key operations come from the command registry.
  */
 import type { Action } from '../kv/acl/index.js';
 

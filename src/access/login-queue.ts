@@ -1,5 +1,6 @@
 /**
- * Queues logins that can't be decided immediately, so that password guessing is slow and doesn't affect other clients.
+ * Queues login attempts, so that password guessing is slow and doesn't affect other clients. Valid tokens skip the
+ * queue, and so may passwords that are already known to be correct (`mayPass`).
  *
  * Each host has its own queue (a `Line`). One attempt is checked at a time, starting with the host that has the fewest
  * failures. The reply to a failed attempt is delayed, and the host's queue is blocked until then.
@@ -16,7 +17,7 @@ const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
 const WAITING_MAX = 20_000;
 const WAITING_OF_HOST_MAX = 256;
-/** Once a host has failed this many logins, no more than this many of its attempts can wait in its queue. */
+/** After this many failed logins from a host, the length of its queue is limited to the same number. */
 const FAILURES_TOLERATED = 4;
 
 export interface Attempt {

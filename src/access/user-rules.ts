@@ -102,7 +102,7 @@ const KEYWORDS = new Map<string, Partial<User>>([
 export interface RuleContext {
   readonly table: UserTable;
   readonly isRedisName: IsRedisName;
-  /** Maps each password word (see `isPasswordWord`) to the hash to store. Malformed words have no entry. */
+  /** Maps each password argument (see `isPasswordWord`) to the hash to store. Malformed ones have no entry. */
   readonly hashes: ReadonlyMap<string, string>;
 }
 
@@ -112,8 +112,8 @@ export function isPasswordWord(word: string): boolean {
 }
 
 /**
- * The word as shown in the audit trail. A word that isn't a rule is redacted, because it may be a password without its
- * `>`.
+ * An `ACL SETUSER` argument as shown in the audit trail. An argument that isn't a rule is redacted, because it may be a
+ * password without its `>`.
  */
 export function auditedRule(word: string): string {
   const isRule =

@@ -72,7 +72,7 @@ export function writesToOtherShard(
   return gateway.shardOf(targetSlot) !== gateway.shardOf(slotAt(gateway, database, args, 1));
 }
 
-// Error texts. Each character in them stands for one byte of the reply.
+// Error texts. They are sent as one byte per character (Latin-1), not as UTF-8.
 
 export const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several shards; nothing was applied';
 /** The text that Redis Cluster uses for this error. */

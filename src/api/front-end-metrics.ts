@@ -1,7 +1,7 @@
 /**
- * The metrics that all front ends share: request counts and durations per operation, and cache hits, misses, puts and
- * deletes. Each operation is identified by a number, called its row. The counter for an operation and outcome is looked
- * up once, on first use.
+ * The metrics that all client protocols share: request counts and durations per operation, and cache hits, misses, puts
+ * and deletes. Each operation is identified by a number, called its row. The counter for an operation and outcome is
+ * looked up once, on first use.
  */
 import type { Counter, ErrorReason, Histogram, MetricsRegistry } from '../base/index.js';
 import { Outcome } from '../kv/index.js';

@@ -2,12 +2,13 @@
  * Flow control for one client stream, which is either a RESP connection or a gRPC Pipeline.
  *
  * Reading from the client pauses while it has too many pending commands, while it has too many unread replies, or while
- * the gateway is full. Reading resumes automatically at half of the limits, so that it doesn't pause and resume with
- * every reply.
+ * the gateway is full. (The gateway routes commands to shard leaders.) Reading resumes automatically at half of the
+ * limits, so that it doesn't pause and resume with every reply.
  *
  * A client that sends commands without reading the replies must not fill the node's memory. `checkOutput` detects when
  * the unsent bytes exceed `outputBytesMax`, or exceed `outputSoftBytesMax` for ten seconds in which the client reads
- * nothing. The stream's owner also buffers replies before it writes them, and passes in their size.
+ * nothing. The unsent bytes include replies that haven't been written to the stream yet. The connection or pipeline
+ * that owns the stream buffers those, and passes in their size.
  *
  * What happens to a reply that doesn't fit depends on the protocol, so it isn't decided here. A gRPC client gets an
  * error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so RESP drops the reply
@@ -139,8 +140,8 @@ export class StreamFlowControl {
   }
 
   /**
-   * Call this after buffering or writing more replies. `readyBytes` is the size of the replies that are waiting only
-   * for the client, and therefore count toward the soft limit.
+   * Call this after buffering or writing more replies. `readyBytes` is the size of the replies that could be written
+   * now if the client were reading. Only those count toward the soft limit.
    */
   checkOutput(keptBytes: number, readyBytes: number): OutputState {
     const { outputBytesMax, outputSoftBytesMax } = this.limits;
@@ -194,8 +195,8 @@ export interface StreamTurnsDeps {
 
 /**
  * Gives each client stream that has work to do one chance to run (a turn) per event loop iteration. That way, a
- * stream's replies are sent in one write per turn, and no client holds up the rest. Results from shards may trigger
- * early turns in between, which share the same work budget.
+ * stream's replies are sent in one write per turn, and no client holds up the rest. A result from a shard may give a
+ * stream an extra, early turn before the next iteration. Early turns use the current iteration's work budget.
  *
  * When the gateway has capacity again, paused streams get turns in the order in which they paused, so that none
  * starves.

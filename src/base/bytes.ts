@@ -84,8 +84,8 @@ export function hashBytes(source: Uint8Array, start = 0, end = source.length): n
 }
 
 /**
- * When a `ByteWriter` needs more than double its capacity for a field of at least this size, it grows to fit the field
- * plus this much extra space. The fields that follow are assumed to be small.
+ * A field of at least this size is large. If doubling a `ByteWriter`'s capacity isn't enough for a large field, the
+ * writer grows to fit the field. It also adds this many spare bytes for later fields, which are assumed to be small.
  */
 const LARGE_FIELD_BYTES = 256 * 1024;
 

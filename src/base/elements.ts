@@ -13,7 +13,10 @@
  *
  * Elements are transferred in pieces of bounded size:
  *
- *   piece:   u8 type | (length count | (length | bytes)…)…        length: u8 below 255, else u8 255 | u32
+ *   piece:   u8 type | element…
+ *   element: number of strings | (length | bytes)…
+ *
+ * The number of strings and each length are a u8 if below 255. Otherwise they are the byte 255 followed by a u32.
  */
 import { ByteReader, ByteWriter, decodeUtf8, encodeUtf8, ShortBytesError } from './bytes.js';
 
@@ -35,8 +38,8 @@ export interface PiecePosition {
  */
 export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
 /**
- * While a collection is copied, its pieces are collected under a staging key. Writing a piece returns this value if
- * that key is missing or has a different version. The copy must then restart.
+ * While a collection is copied, its pieces are collected under a staging key. Writing a piece returns `STAGING_LOST` if
+ * that key is missing or has changed since the previous piece. The copy must then restart.
  */
 export const STAGING_LOST = -1;
 

@@ -3,8 +3,9 @@
  *
  *   u8 version (1) | u64 timestampMs | u32 count | (u32 length | command)… | [u64 aheadOfWallMs]
  *
- * `timestampMs` is the leader's log clock. An entry without commands only advances the group's time.
- * `aheadOfWallMs` is there only while the log clock is ahead of the leader's wall clock.
+ * `timestampMs` comes from the leader's log clock, which follows the wall clock but never goes backward
+ * (group/log-clock.ts). An entry without commands only advances the group's time. `aheadOfWallMs` is there only while
+ * the log clock is ahead of the leader's wall clock.
  */
 import { ByteWriter, readU32, writeU32 } from './bytes.js';
 

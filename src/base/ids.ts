@@ -84,7 +84,7 @@ function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end:
 
 // Limits on the terms, versions, indexes and IDs that a peer reports. These numbers are persisted and only increase, so
 // accepting one near the end of the range would leave no space for later ones. A node therefore rejects any number that
-// correct peers couldn't have reached since it was last in contact with them. docs/decisions/0035-term-jumps.md
+// healthy peers couldn't have reached since it was last in contact with them. docs/decisions/0035-term-jumps.md
 // explains each limit.
 
 const LEAP_MAX = 2 ** 32;

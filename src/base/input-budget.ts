@@ -26,7 +26,8 @@ export interface PartialInput {
   /** The total bytes received from this sender, used to measure its speed. */
   readonly receivedBytes: number;
   /**
-   * True if the node itself is holding up the sender. The client then doesn't count as slow, and gives up its priority.
+   * True if the node has stopped reading from the sender for a reason other than this budget. The client then doesn't
+   * count as slow, and gives up its priority.
    */
   readonly isBlockedByNode: boolean;
   /** Resumes reading. Never called from inside the same sender's `hold` or `release`. */

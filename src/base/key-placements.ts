@@ -36,7 +36,8 @@ export interface KeyPlacement extends PlacedKeys {
   readonly slot: Slot;
   /**
    * Whether a placed database is a job queue. Its keys are then never evicted, and a popped element that didn't reach
-   * its client is delivered again. For a prefix, this is always false, and the prefix's rule controls both behaviors.
+   * its client is delivered again. For a prefix, this is always false, because both behaviors are configured
+   * separately, with `quorate rules`.
    */
   readonly isQueue: boolean;
 }
@@ -231,8 +232,8 @@ const HINT_KEYS_MAX = 1024;
 const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 
 /**
- * Suggests a `quorate place` command that would put a set of keys in one shard. Scripts can see the text, so it must be
- * identical on all replicas.
+ * Suggests a `quorate place` command that would put a set of keys in one shard. The text goes into errors that a Lua
+ * script can catch and act on, so it must be identical on all replicas.
  */
 export class PlacementHint {
   /** The first segment that all keys so far share, with one character per byte. Null before the first key. */

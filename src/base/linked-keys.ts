@@ -27,7 +27,7 @@ export interface LinkedKeys {
   readonly databases: number;
   /** The keys' common prefix, ending in a colon. Empty if they have none. */
   readonly prefix: string;
-  /** The log time when the keys were last used together. It can be up to an hour too early. */
+  /** The log time when the keys were last used together. It is updated at most once an hour. */
   readonly usedMs: number;
 }
 
@@ -93,8 +93,8 @@ export function segmentOf(prefix: string): string {
 }
 
 /**
- * Returns the link to report first. It prefers a link for a whole database, because placing that database also keeps
- * the keys of each of its prefixes together.
+ * Returns the link to report first. It prefers a link for a whole database, because keeping that database in one slot
+ * (`quorate place`) also keeps the keys of each of its prefixes together.
  */
 export function widestLink(links: readonly LinkedKeys[]): LinkedKeys | undefined {
   return links.find(({ prefix }) => prefix === '') ?? links[0];

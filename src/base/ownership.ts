@@ -1,5 +1,6 @@
 /**
- * Which keys a shard owns, and which it will own if the running hand-over commits (docs/decisions/0110-hand-over.md).
+ * Which keys a shard owns, and which it will own if the running hand-over commits (docs/decisions/0110-hand-over.md). A
+ * hand-over is a transfer of keys between shards.
  *
  *   ownership:  u64 epoch | keys | u8 hasNext | [keys]
  *   keys:       slots | placements (key-placements.ts)
@@ -69,7 +70,7 @@ export interface ScanRange extends SlotRange {
   readonly hash: number;
 }
 
-/** The keys whose slot, according to `placements`, is in this range. */
+/** The keys whose slot is in this range. `placements` overrides the slot for certain prefixes and databases. */
 export interface OwnedKeys extends SlotRange {
   readonly placements: KeyPlacements;
 }
@@ -78,8 +79,8 @@ export interface Ownership extends OwnedKeys {
   /** The map version at which this ownership took effect, or 0 for the shard's initial ownership. */
   readonly epoch: MapVersion;
   /**
-   * What the shard will own if the hand-over attempt that assigned `epoch` commits. Null if the shard isn't taking part
-   * in a hand-over.
+   * What the shard will own if the current hand-over attempt commits. Each attempt has its own `epoch`. Null if the
+   * shard isn't taking part in a hand-over.
    */
   readonly next: OwnedKeys | null;
 }

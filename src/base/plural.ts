@@ -5,7 +5,7 @@ export function count(amount: number, one: string, many = `${one}s`): string {
   return `${amount} ${amount === 1 ? one : many}`;
 }
 
-/** Lists ids after a noun in the matching number: `node 2`, `nodes 2, 3`. */
+/** Lists ids after a singular or plural noun: `node 2`, `nodes 2, 3`. */
 export function numbered(noun: string, ids: readonly number[]): string {
   return `${noun}${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
 }

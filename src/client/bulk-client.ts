@@ -89,8 +89,8 @@ interface Staged {
 
 /**
  * The contents of a key. A collection is read in pieces (base/elements.ts), and has one `KeyState` per piece. The
- * pieces arrive in order. They all share the same `key` object, so they can't be confused with the pieces from another
- * read of the same key.
+ * pieces arrive in order. All pieces from one read share the same `key` object, so its identity tells them apart from
+ * the pieces of another read of that key.
  */
 export interface KeyState {
   readonly database: number;
@@ -178,7 +178,8 @@ export class BulkClient {
   /**
    * Yields one database's keys in these slots, page by page. A key that exists during the whole scan is returned
    * exactly once, even if it moves to another shard. To get all keys, use one scan of `ALL_SLOTS`. Several scans of
-   * smaller ranges could miss keys, because a placement may change a key's slot between the scans.
+   * smaller ranges could miss keys, because a new placement may change a key's slot between the scans. A placement is a
+   * rule that keeps all keys of a prefix or database in one shard.
    */
   keysOf(
     slots: SlotRange,
@@ -206,8 +207,8 @@ export class BulkClient {
   }
 
   /**
-   * Returns the length of each key's collection, or 0 for a string. Missing keys are left out. No values are
-   * transferred.
+   * Returns the number of elements in each key's collection, or 0 for a string. Missing keys are left out. No values
+   * are transferred.
    */
   async sizesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
     const sizes = new Map<Uint8Array, number>();
@@ -242,8 +243,8 @@ export class BulkClient {
 
   /**
    * Writes these states, and returns the keys that the cluster rejected. If a key appears twice, the later state wins.
-   * `writer` is the token in the cluster's `readOnly` setting, or 0 to write as an ordinary client. Rejects with
-   * READ_ONLY if a shard's setting has a different token.
+   * A read-only cluster still accepts writes that carry the token in its `readOnly` setting. `writer` is that token, or
+   * 0 to write as an ordinary client. Rejects with READ_ONLY if a shard's setting has a different token.
    */
   async write(states: readonly KeyState[], writer = 0): Promise<RejectedKey[]> {
     const groups = groupBy(states, ({ key, database }) => this.shardOf(key, database) * 256 + database);
@@ -291,7 +292,8 @@ export class BulkClient {
    *
    * A value that is too large for one response is read in several requests, which must all see the same version. If
    * that fails in every attempt, the key is skipped and passed to `onChanging`. This happens to a string that keeps
-   * changing, and to a collection if the leader discards the version being read before the read finishes.
+   * changing. For a collection, the leader retains the version being read, so an attempt fails only if the leader
+   * discards that version early.
    */
   async *readInShard(
     database: number,

@@ -106,20 +106,22 @@ export interface CacheClient extends KeyClient {
    * errors.
    */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
-  /** Loads the missing keys of a list, `concurrency` (default 8) at a time. See `Namespace.warm`. */
+  /** Loads each of `keys` that isn't cached, `concurrency` (default 8) at a time. See `Namespace.warm`. */
   warm<T>(
     keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
     loader: Loader<T, T | undefined>,
     options?: WarmOptions,
   ): Promise<WarmResult>;
   /**
-   * Returns a proxy for the object that caches the listed methods. Throws INVALID_ARGUMENT. A write method rejects with
-   * OUTCOME_UNKNOWN if it ran but its invalidation failed.
+   * Returns a proxy for the object that caches the results of the listed read methods. The listed write methods
+   * invalidate those results. A write method rejects with OUTCOME_UNKNOWN if it ran but the invalidation failed. `wrap`
+   * itself throws INVALID_ARGUMENT.
    */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
   /**
    * Invalidates all values with this tag, in all namespaces and processes, with a single write. Near caches in other
-   * processes catch up within their `maxStale`. If the call rejects, the tag may still be valid, so call it again.
+   * processes catch up within their `maxStale`. If the call rejects, the values may not have been invalidated, so call
+   * it again.
    */
   invalidateTag(tag: string, options?: InvalidateOptions): Promise<void>;
 
@@ -369,8 +371,9 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
 }
 
 /**
- * Creates a client, and waits until it has the shard map. Rejects with INVALID_ARGUMENT or UNAUTHENTICATED, or with
- * UNAVAILABLE if no endpoint sends the map by the deadline. A failed attempt leaves no connection open.
+ * Creates a client, and waits until it has the shard map, unless `lazy` is set. Rejects with INVALID_ARGUMENT or
+ * UNAUTHENTICATED, or with UNAVAILABLE if no endpoint sends the map by the deadline. A failed attempt leaves no
+ * connection open.
  */
 export function connectWith(ports: ClientPorts, options: ConnectOptions): Promise<CacheClient> {
   return new Promise((resolve, reject) => {

@@ -26,7 +26,10 @@ export interface ClientEventMap {
   read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
   /** A loader finished. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
-  /** A value was loaded and returned but couldn't be stored, or a background refresh couldn't get a lease. */
+  /**
+   * A value was loaded and returned but couldn't be stored, or a background refresh failed while taking the lease that
+   * lets it load the key.
+   */
   notStored: KeyEvent & { readonly error: unknown };
   /** The namespace's codec or schema rejected a stored value. */
   unreadable: KeyEvent & { readonly error: unknown };

@@ -70,9 +70,10 @@ export interface ClientTlsOptions {
  *
  * - `linearizable`, `quorum`, `lease` and `follower` all return the last acknowledged value.
  * - `quorum` never relies on clocks, even if the cluster's `reads` setting is `lease`.
- * - `lease` uses the leader's lease if that setting allows it.
- * - `follower` is served by any replica, which only needs a log index from the leader.
- * - `stale` is served by any replica, with a value that is at most `maxStaleness` old.
+ * - `lease` uses the leader's lease if the cluster's `reads` setting is `lease`.
+ * - `follower` is served by any replica. The replica asks the leader for its commit index, and replies once it has
+ *   applied the log up to there.
+ * - `stale` is served by any replica, with data that is out of date by at most `maxStaleness`.
  *
  * `follower` and `stale` reads aren't ordered with this client's calls that are still in flight.
  */
@@ -100,8 +101,8 @@ export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
   readonly consistency?: Consistency;
   /**
-   * The maximum age of the value, for reads with `consistency: 'stale'`. Default 10 s (set by the server), maximum 1
-   * day. With `'any'`, a replica returns whatever it has, even while its shard has no leader.
+   * How far out of date the value may be, for reads with `consistency: 'stale'`. Default 10 s (set by the server),
+   * maximum 1 day. With `'any'`, a replica returns whatever it has, even while its shard has no leader.
    */
   readonly maxStaleness?: Duration | 'any';
 }

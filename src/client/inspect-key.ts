@@ -24,7 +24,7 @@ export interface InspectedKey {
   readonly replicas: readonly string[];
   /** What is stored under the key, or null if the key doesn't exist. */
   readonly stored: StoredKey | null;
-  /** The contents of the value's SDK envelope, or null if it has no envelope. */
+  /** The contents of the envelope that the SDK wrapped the value in, or null if the value has no envelope. */
   readonly entry: InspectedEntry | null;
   /** Why the key is missing. Null if the key exists, or if its history wasn't requested. */
   readonly removal: Removal | null;
@@ -57,7 +57,7 @@ export interface InspectedEntry {
 export interface InspectedTag {
   readonly name: string;
   readonly state: TagState['state'];
-  /** The key of the tag's marker. */
+  /** The name of the tag's marker, which is the key that is deleted or changed to invalidate the tag (keys/tags.ts). */
   readonly marker: string;
   /** What happened to the marker. Set only if the tag was invalidated (state `hard`) and the history was requested. */
   readonly removal: Removal | null;
@@ -123,8 +123,8 @@ async function readWithHistory(
     if (stored !== null) return { stored, removal: null };
     const { removal, writtenAt } = await readHistory(cache, key);
     if (writtenAt === null) return { stored, removal };
-    // The key was read as missing after this write, and has had no change since. So it has expired, and the shard
-    // hasn't removed it yet.
+    // The feed showed the same last write before and after the read that found the key missing. So the key has expired,
+    // and the shard hasn't removed it yet.
     if (writtenAt === earlierWrite)
       return { stored, removal: { cause: 'expired', version: null, hasExisted: true } };
     earlierWrite = writtenAt;
@@ -170,7 +170,7 @@ function historyAfter(history: History, { type, version }: WatchEvent<unknown>):
   const { removal, writtenAt } = history;
   if (type === 'set' || type === 'touched') return { removal, writtenAt: version };
   const hasExisted = writtenAt !== null || (type !== 'cleared' && type !== 'resync');
-  // A clear isn't the cause if the key was already gone before it, or may have been.
+  // A `cleared` event isn't the cause if the key was, or may have been, already gone.
   const wasGone = writtenAt === null && (removal.hasExisted || removal.cause === 'unknown');
   if (type === 'cleared' && wasGone) return history;
   return { removal: { cause: type === 'resync' ? 'unknown' : type, version, hasExisted }, writtenAt: null };

@@ -155,8 +155,8 @@ export function hashTagOf(slot: Slot): string {
 }
 
 /**
- * A held lock's value starts with this prefix and random digits that identify the owner. An election appends the
- * fencing token and the leader's name, each after a space.
+ * A held lock's value starts with this prefix and random digits that identify the owner. If an application uses the
+ * lock to elect a leader, the fencing token and the leader's name follow, each after a space.
  */
 const OWNER_PREFIX = 'held by ';
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);

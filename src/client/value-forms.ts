@@ -22,7 +22,8 @@ import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
  * - `string`: UTF-8 text, even if it looks like a number.
  * - `json`: JSON text.
  * - `bytes`: binary data.
- * - `raw`: exactly the stored bytes, including the SDK's envelope. This is for tools that copy or inspect keys.
+ * - `raw`: exactly the stored bytes, including any metadata that the SDK wraps around the value (the envelope). This is
+ *   for tools that copy or inspect keys.
  */
 export type ValueForm = 'string' | 'json' | 'bytes' | 'raw';
 

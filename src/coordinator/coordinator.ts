@@ -1,7 +1,7 @@
 /**
  * The coordinator (docs/decisions/0016-coordinator.md). It runs on the meta group's leader, plans which nodes hold
- * which replicas, and executes the plans. Every node polls it a few times a second, but on other nodes it does nothing
- * and keeps no state.
+ * which replicas, and executes the plans. Every node has an instance and calls `poll` a few times a second, but only
+ * the meta leader's instance does anything or keeps any state.
  */
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
 import {

@@ -24,7 +24,7 @@ const TRANSFERS_PER_POLL = 8;
 
 export interface LeaderBalanceDeps {
   readonly host: Pick<Host, 'nodeId' | 'all' | 'isLowOnDisk' | 'leaderTransfers'>;
-  /** The replica that placement prefers as a group's leader, or 0 if there is none. */
+  /** The group's preferred leader, or 0 if there is none. */
   readonly preferredLeader: (group: GroupId) => ReplicaId;
   /** How long one transfer may pause writes. */
   readonly pauseMsMax: () => number;
@@ -35,17 +35,17 @@ export interface LeaderBalanceDeps {
 }
 
 /**
- * Moves leadership back to the preferred replicas. Placement prefers one replica in each group as its leader, but after
- * a restart or failure, other replicas lead. Each node handles the groups that it leads. It transfers one group at a
- * time, so that clients don't see many short pauses at once. Quiesced groups, which no client is using, are transferred
- * several at a time. Each poll checks a limited number of groups in round-robin order, so its cost doesn't grow with
- * the number of groups.
+ * Moves leadership back to the preferred replicas. Each group has a preferred leader, but after a restart or failure,
+ * another replica may lead. Each node handles the groups that it leads. It transfers one group at a time, so that
+ * clients don't see many short pauses at once. Quiesced groups, which no client is using, are transferred several at a
+ * time. Each poll checks a limited number of groups in round-robin order, so its cost doesn't grow with the number of
+ * groups.
  *
  * Some nodes shouldn't lead any groups, and transfer all of them:
  *   - A node that is low on disk space, because it rejects writes.
  *   - A node that is being drained. Its replicas move after its leadership has moved (plan-driver.ts).
- *   - A node that most other nodes can't reach. It may have a quorum even though clients and the coordinator can't
- *     reach its groups.
+ *   - A node that most other nodes can't reach. If it still reaches a quorum, no election replaces it, even though
+ *     clients and the coordinator can't reach it.
  */
 export class LeaderBalance {
   private readonly leadingSinceMs = new WeakMap<Replica, MonoMs>();
@@ -97,7 +97,7 @@ export class LeaderBalance {
     });
   }
 
-  /** Returns the transfer that a local leader needs, or null if it is where it should be. */
+  /** Returns the transfer that a local leader needs, or null if it should remain the leader. */
   private requestFor({ id, group }: Replica, isDraining: boolean): LeaderTransferRequest | null {
     const preferred = this.deps.preferredLeader(group);
     const constraints = { lag: 'close', mustKeep: true } as const;

@@ -1,7 +1,7 @@
 /**
- * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). A shard's share is written to the meta
- * group, and then becomes the shard's budget. Pure: it takes the meta group's state and the reports from nodes and
- * leaders, and returns the shares that can be written now.
+ * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). A shard's share is first written to the
+ * meta group. The shard then applies the share as its memory limit, which is called its budget. This module is pure: it
+ * takes the meta group's state and the reports from nodes and leaders, and returns the shares that can be written now.
  *
  * Invariants, on every node that has a limit:
  *   - Count each replica as the largest of its written share, its current budget and its memory in use. The sum over
@@ -9,7 +9,7 @@
  *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
  *     other shares shrink first.
  *
- * During a hand-over, the targets' nodes also free memory for the second copy of the moving keys
+ * A hand-over copies keys from source shards to target shards. The targets' nodes must also free memory for that copy
  * (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
@@ -33,8 +33,8 @@ const EVEN_RATIO = 1 / 4;
  */
 const WANT_RATIO = 1.25;
 /**
- * Job queues that have a placement get this multiple of their usage before other shards get anything, because queues
- * can't evict keys to free memory.
+ * A shard gets this multiple of its `queueBytes` before other shards get anything, because it can't free that memory.
+ * `queueBytes` counts the keys that a placement rule keeps in the shard and that are never evicted, such as job queues.
  */
 const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
@@ -47,9 +47,9 @@ const MOVE_RATIO = 0.1;
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
 /**
- * The shortfall that a node tolerates during a hand-over, as a fraction of the memory that its shards are waiting for.
- * Up to this shortfall, those shards just take memory that is already free. Beyond it, even small reductions of other
- * shares are written.
+ * During a hand-over, some shards on a node wait for more memory. If the node lacks at most this fraction of the extra
+ * memory, they just take what is already free. If it lacks more, the other shards' shares are reduced, even by amounts
+ * that would normally be too small to write.
  */
 const LACKING_RATIO = 1 / 8;
 /** A hand-over's copy leaves this fraction of the target shard's budget free for that shard's clients. */
@@ -85,12 +85,12 @@ export interface Copy {
   readonly targets: readonly GroupId[];
   /** The fraction of the sources' keys that is expected to be copied. 0 if that is unknown or the copy has finished. */
   readonly ratio: number;
-  /** The fraction of a node's limit that caches may have to evict for the copy. Unlimited by default. */
+  /** The fraction of a node's limit that may be freed for the copy by evicting keys. Unlimited by default. */
   readonly evictedRatioMax?: number;
   /**
-   * The shards' first reports since the copy started. A cache fills all the memory that it is given, including the
-   * memory meant for the copy. Whatever a cache has gained since these reports therefore has lower priority than the
-   * copy.
+   * The shards' first reports since the copy started. A shard that is used as a cache fills all the memory that it is
+   * given, including the memory meant for the copy. Whatever evictable data a shard has gained since these reports
+   * therefore has lower priority than the copy.
    */
   readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
@@ -105,8 +105,8 @@ export interface ShareInputs {
 }
 
 /**
- * A server's processes share one limit. Returns the shards as if all of a machine's replicas were on one of its nodes
- * that has reported the limit.
+ * Nodes on the same machine share one memory limit. This picks one node per machine, among those that have reported the
+ * limit, and returns the shards as if that node had all of the machine's replicas.
  */
 export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareInputs['limits']): MetaShard[] {
   const machines = new Map(profiles.map(({ node, labels }) => [node, machineOf(labels, node)]));
@@ -217,8 +217,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     // unconfirmed. If shares were adjusted after every client write, a target would therefore never get any memory.
     const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
-    // Small changes are normally skipped. Together, though, they may exceed the node's memory or starve a shard that is
-    // under pressure, so they are written here.
+    // Small reductions are normally skipped. Write them here, because otherwise the shares would exceed the node's
+    // memory, or leave too little for a shard that needs to grow.
     for (const group of groups) next.set(group, Math.min(written(group), targets.get(group) ?? Infinity));
   }
   for (const [node, groups] of onNode) {
@@ -487,7 +487,7 @@ export function isCopyGranted(inputs: ShareInputs & { readonly copy: Copy }): bo
   });
 }
 
-/** Whether a target still has free memory after receiving this much on top of what its leader reported. */
+/** Whether a target would still have free memory with `keys` and `bytes` added to the data that it can't evict. */
 export function hasRoomForCopy(use: ShardUse, keys: number, bytes: number): boolean {
   const fits = (d: Dimension, more: number): boolean =>
     d.budgetOf(use) === 0 || partsOf(use, d).kept + more <= d.budgetOf(use) * (1 - UNCOPIED_RATIO);

@@ -18,7 +18,7 @@ export interface CoordinatorSettings {
   readonly isRebalancing: boolean;
   /** How long a node may be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
-  /** The speed limit for a hand-over's initial copy. */
+  /** The speed limit for the initial copy of a hand-over (a transfer of keys between shards). */
   readonly copyBytesPerSecondMax: number;
   /** How long a merged shard is kept. */
   readonly retireAfterMs: number;
@@ -65,7 +65,7 @@ export interface CoordinatorPorts {
    * by default).
    */
   askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void, waitMs?: number): void;
-  /** The cluster settings that a shard's log must have. */
+  /** Returns the commands that apply the current cluster settings to a shard through its log. */
   settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings;
   readonly copyMemory: CopyMemory;
   wallMs(): WallMs;

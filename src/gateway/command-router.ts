@@ -150,7 +150,7 @@ export class CommandRouter {
     return true;
   }
 
-  /** Sends bytes for the command in this row to the route's target. */
+  /** Sends `bytes` to the route's target. `row` is the command's row in the table of pending commands. */
   private send(
     route: ShardRoute,
     row: number,
@@ -213,7 +213,10 @@ export class CommandRouter {
     if (!table.isOldestOfSink(row)) this.onMayHaveRun(row);
   }
 
-  /** Records that the command ran or may have run. Its connection's earlier commands must then no longer run. */
+  /**
+   * Records that the command ran or may have run. Earlier commands from the same connection won't be resent, because
+   * they would run out of order.
+   */
   onMayHaveRun(row: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(row)).onMayHaveRun(table.sinkOf(row), table.sequenceOf(row));
@@ -345,8 +348,8 @@ export class CommandRouter {
   }
 
   /**
-   * Stops waiting for an unresponsive target. If a pending write is in the node's session, its outcome is looked up
-   * later. Any other write fails with OUTCOME_UNKNOWN.
+   * Stops waiting for an unresponsive target. If a write was sent in one of this node's sessions, the shard remembers
+   * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN.
    */
   private giveUp(route: ShardRoute): void {
     const { table, answers, forwarder, sessionWrites } = this.deps;
@@ -380,10 +383,10 @@ export class CommandRouter {
 
 /** How long to wait for responses from a previous target. */
 const REROUTE_GRACE_MS = 1000;
-/** After a target rejects a command, it is avoided for this long, unless another node is known to be the leader. */
+/** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
 /**
- * How many times in a row rejected commands are resent immediately once all responses have arrived. After that they
+ * Rejected commands are normally resent as soon as all responses have arrived. After this many reroutes in a row, they
  * wait for the gateway's timer, because two nodes may each believe that the other is the leader.
  */
 const QUICK_REROUTES_MAX = 3;
@@ -410,8 +413,8 @@ export type RouteStep = 'wait' | 'give_up' | 'resume';
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
  *   is abandoned after `REROUTE_GRACE_MS`.
- * - Before anything is resent, the outcomes of writes whose responses were lost are looked up (session-writes.ts). Each
- *   of these writes in doubt then either has its result or counts as rejected.
+ * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
+ *   its outcome (session-writes.ts). The write then either has its result or counts as rejected.
  * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
  */
 export class ShardRoute {
@@ -490,8 +493,8 @@ export class ShardRoute {
   }
 
   /**
-   * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. It is null if the
-   * target is the leader and may be tried again.
+   * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. `suggested` is null if
+   * the target is itself the leader and may be tried again.
    */
   onRefused(suggested: NodeId | null, nowMs: MonoMs): void {
     this.beginReroute(nowMs); // must come first, or `onSettled` would forget which commands ran
@@ -542,7 +545,10 @@ export class ShardRoute {
     this.inDoubt.push(handle);
   }
 
-  /** Switches to this target without ending the reroute, and returns the writes that it should resolve. */
+  /**
+   * Switches to this target without ending the reroute, and returns the writes whose outcomes must be requested from
+   * the target.
+   */
   takeInDoubt(target: NodeId, via: NodeId, nowMs: MonoMs): readonly number[] {
     this.target = target;
     this.via = via;

@@ -59,8 +59,8 @@ import type { ResultSink } from './pending-commands.js';
 /** The size of an array's or table's tag and count. */
 const ARRAY_HEAD_BYTES = 5;
 /**
- * The limit on the number of streams times the number of options, because each piece of an XREAD repeats the options.
- * It is enough for the 4,096 streams that a new cross-shard XREAD may read.
+ * Each piece of a divided XREAD repeats the options, so this limits the number of streams multiplied by the number of
+ * options. The limit is enough for the 4,096 streams that a new cross-shard XREAD may read.
  */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 
@@ -104,7 +104,10 @@ export interface Key {
 /** A parsed request without a session: a single command (a call), a script or a transaction. */
 export interface Parsed {
   readonly request: Uint8Array;
-  /** The declared keys. For a transaction, these are its watched keys and its writer token (see `WRITER_DATABASE`). */
+  /**
+   * The declared keys. For a transaction, these are its watched keys. They may include a pseudo-key with the token that
+   * permits writes to a read-only shard (see `WRITER_DATABASE`).
+   */
   readonly keys: readonly Key[];
   readonly command?: Command | undefined;
   /** A call's arguments, or a script's arguments after its keys. */
@@ -127,8 +130,9 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 }
 
 /**
- * Predicts how a sealed shard will handle the request, given the keys that it is about to own (`next`). Returns
- * `unknown` if the answer depends on keys that the request doesn't declare.
+ * Predicts how a sealed shard will handle the request. A sealed shard has stopped serving the keys that it is handing
+ * over to another shard, and `next` is the keys that it will own afterward. Returns `unknown` if the answer depends on
+ * keys that the request doesn't declare.
  */
 export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
   const parsed = parse(request);
@@ -241,8 +245,9 @@ export function divideStreamRead(
 }
 
 /**
- * Routes a script without keys. It runs in its database's slot if the database has a placement, or else in the slot of
- * its first argument that starts with a placed prefix.
+ * Routes a script without keys. A placement pins a database or a key prefix to one slot. If the script's database has a
+ * placement, the script runs in that slot. Otherwise the first argument that starts with a placed prefix determines the
+ * slot.
  */
 function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placements }: ShardMap): Slot {
   if (!isScript(request[0] as number)) return slot;
@@ -328,7 +333,8 @@ function divideNested(
   if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
     return origin.routingVersion === map.routingVersion ? whole(givenSlot, request) : 'otherKeys';
   if (isOnAllKeys(parsed)) return cover(parsed, origin, map);
-  // A command without keys was meant for the whole shard, whichever slot the transaction was routed by.
+  // A command without keys belongs to the original shard as a whole. Route it by that shard's first slot, not by the
+  // transaction's slot.
   return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
 }
 
@@ -342,8 +348,8 @@ export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[]
 }
 
 /**
- * Builds a transaction. If `origin` is given, each script's text is included the first time that the script is used.
- * Later commands in the transaction can then use it too.
+ * Builds a transaction. If `origin` is given, each script's text is included with the first command that runs the
+ * script. Later commands in the transaction need only the script's digest.
  */
 export function transactionOf(
   slot: Slot,
@@ -390,7 +396,7 @@ export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
   return w.view();
 }
 
-/** For an array, `resultOfElement` gives the index of the result that holds each element. */
+/** If the joined result is an array, its element `i` comes from `results[resultOfElement[i]]`. */
 function joinResults(
   join: Join,
   results: readonly Uint8Array[],

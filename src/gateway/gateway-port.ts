@@ -16,9 +16,9 @@ export interface ShardRange {
 }
 
 /**
- * Marks a write whose caller waits for its outcome, however long an outage lasts. After its deadline, the write is no
- * longer sent, but the wait continues. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only
- * if the node stops or its session expires first.
+ * Marks a write whose caller waits for its outcome, however long an outage lasts. After its deadline, the gateway makes
+ * no more attempts to run the write, but keeps waiting for the outcome of earlier attempts. The write gets its result
+ * or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node stops or its session expires first.
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 
@@ -29,9 +29,10 @@ export interface CommandGateway {
    * never from inside this call. One sink's commands on one shard take effect in the order in which they were
    * submitted.
    *
-   * During a hand-over, the command waits and then follows its keys, or its slot if it has no keys. The exception is a
-   * command that applies to all of a shard's keys, such as DBSIZE. It either runs on exactly the keys that the current
-   * map assigns to the shard, or fails with `STALE_MAP` if the map changes.
+   * While its keys are moving between shards, the command waits, and then runs on the shard that has them. A command
+   * without keys goes to the shard that has its slot. The exception is a command that applies to all of a shard's keys,
+   * such as DBSIZE. It either runs on exactly the keys that the current map assigns to the shard, or fails with
+   * `STALE_MAP` if the map changes.
    *
    * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`. A follower or stale read
    *   sees the writes submitted before it, and may also see writes submitted after it.
@@ -49,8 +50,9 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Like `submit`, but the command runs in the given shard or fails with `STALE_MAP`. The shard may have no slots. This
-   * is for clients with sessions, because only the shard that got the first attempt can recognize a retry.
+   * Like `submit`, but the command runs in the given shard or fails with `STALE_MAP`. This works even if the shard has
+   * no slots. The method is for clients with sessions, because only the shard that got the first attempt can recognize
+   * a retry.
    */
   submitToShard(
     shard: GroupId,
@@ -64,7 +66,7 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Runs a call, script or transaction whose keys may be in any shards, as one strictly serializable transaction
+   * Runs a command, script or transaction whose keys may be in any shards, as one strictly serializable transaction
    * (docs/decisions/0116-transactions-across-shards.md). The request must have no flags, and is copied. The result is
    * the same as a single shard would return. The request runs after the sink's earlier commands and before its later
    * ones.
@@ -82,11 +84,11 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Call this when the sink's connection closes. Its results are dropped, and anything that its in-flight pops take is
-   * put back.
+   * Call this when the sink's connection closes. Its results are dropped. If one of its in-flight commands pops an
+   * element, the element is put back.
    */
   forget(sink: ResultSink): void;
-  /** The current shard map's placements, which determine each key's slot. */
+  /** The current shard map's rules that keep a prefix or database in one shard. They determine each key's slot. */
   readonly placements: KeyPlacements;
   /** Returns the slot's shard, for splitting multi-key commands. Returns -1 while the shard map is unknown. */
   shardOf(slot: Slot): number;
@@ -114,5 +116,5 @@ export interface ClusterDirectory {
   onChange(listener: () => void): void;
 }
 
-/** A scratch buffer above this size is released after the turn that needed it. */
+/** A scratch buffer above this size is released after the event loop turn that needed it. */
 export const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;

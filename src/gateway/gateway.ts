@@ -85,7 +85,10 @@ import { TransactionResolver } from './transactions/resolver.js';
 const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
-/** The timeout of the writes that settle and undo pops. They are retried when it expires. */
+/**
+ * The timeout of the node's own writes, such as those that settle a pop (confirm its delivery) or undo it. Those two
+ * are retried when it expires.
+ */
 const OWN_WRITE_MS = 2000;
 
 export interface GatewayDeps {
@@ -261,7 +264,10 @@ export class Gateway implements CommandGateway, CommandSink {
     metrics.registerForwardPending(() => this.forwarder.pending);
   }
 
-  /** Whether any popped elements are being put back, or would be redelivered if the node stopped now. */
+  /**
+   * Whether any popped elements are being put back, or their delivery has yet to be confirmed to their shard. If the
+   * node stopped now, the shard would redeliver unconfirmed elements.
+   */
   get hasUnsettledPops(): boolean {
     return this.pops.isBusy || this.sessions.hasPopsToSettle;
   }
@@ -417,7 +423,10 @@ export class Gateway implements CommandGateway, CommandSink {
     return row;
   }
 
-  /** Adds a command to the table and routes it. Without a `view`, the command is never rerouted. */
+  /**
+   * Adds a command to the table and routes it. `view` is what the gateway knows about the shard's keys. If it is null,
+   * the command is never rerouted.
+   */
   private submitTo(
     shard: GroupId,
     view: ShardView | null,
@@ -445,8 +454,9 @@ export class Gateway implements CommandGateway, CommandSink {
     if (view !== null) {
       const { heldFrom } = sink.unanswered;
       table.setRouting(row, view, slot);
-      // A follower or stale read needs no route tag, so it doesn't wait for the leader to report one. It is held only
-      // if its connection's earlier commands are being rerouted.
+      // Most commands carry the shard's route tag, which lets the shard detect an outdated shard map. A follower or
+      // stale read needs no tag, so it doesn't wait for the leader to report one. Such a read is held only if its
+      // connection's earlier commands are being rerouted.
       const mayPass = mayReadLocally && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
         return this.rerouter.hold(row, bytes, start, end);

@@ -35,8 +35,9 @@ const ROWS_MAX = 1 << ROW_BITS;
 const ROWS_RESERVED = 1 << 16;
 
 /**
- * `local` means that a read was submitted to a local follower, so the shard's route doesn't count it. `rerouted` means
- * that the command is waiting in rerouting/rerouter.ts, outside of any route.
+ * A `held` or `sent` command is tracked by its shard's route to the leader (`ShardRoute` in command-router.ts). `local`
+ * means that a read bypassed the route and was submitted to a follower on this node. `rerouted` means that the command
+ * is waiting in rerouting/rerouter.ts, outside of any route.
  */
 export const PendingState = { free: 0, held: 1, sent: 2, local: 3, rerouted: 4 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
@@ -47,11 +48,12 @@ export const Mark = {
   needsSession: 1,
   /** The write is a plain pop, such as LPOP, which can be undone. Moves, scripts and stream reads can't be. */
   pop: 2,
-  /** See `AWAITS_OUTCOME`. */
+  /** The caller waits for the outcome even after the deadline. See `AWAITS_OUTCOME` in gateway-port.ts. */
   awaitsOutcome: 4,
   /**
-   * An attempt may have run, but its response was lost. The mark stays if the shard rejects the lookup (`resolve`),
-   * because that doesn't prove that the write had no effect.
+   * An attempt may have run, but its response was lost. The gateway then asks the shard for the write's outcome
+   * (`resolve`). If the shard rejects that request, the mark stays, because that doesn't prove that the write had no
+   * effect.
    */
   inDoubt: 8,
   /** The deadline has passed or the caller is gone. The outcome is still needed, but the write isn't resent. */
@@ -59,8 +61,8 @@ export const Mark = {
   /** The last attempt was rejected because the shard couldn't store its session or its reply. */
   waitsForRoom: 32,
   /**
-   * The command was sent to a shard that is sealed for a hand-over, and may use a key that is moving. Reads get this
-   * mark too.
+   * The command was sent to a sealed shard, which has stopped serving the keys that it is handing over to another
+   * shard. The command may use one of those keys. Reads get this mark too.
    */
   mayMeetSeal: 64,
 } as const;
@@ -78,8 +80,8 @@ export class ShardView {
    */
   tag = 0;
   /**
-   * When this view was confirmed to be open, as a counter value that all views share, or `NEVER` if it hasn't been yet.
-   * A view is open if its shard is unsealed and agrees with the map.
+   * This view's number in the order in which views were confirmed to be open, or `NEVER` if it hasn't been yet. A view
+   * is open if its shard is unsealed and agrees with the map.
    */
   openedAt = NEVER;
   /** What the shard is about to own, if it is sealed. */
@@ -129,7 +131,7 @@ export class PendingTable {
   /** Each write's sequence in the node's own session, or 0 if it has none. */
   private sessionSequences = new Float64Array(this.capacity);
   private sessions: (WriteSession | null)[] = [];
-  /** Copies, without session fields, of the writes in the node's session that may have to be resent or undone. */
+  /** Copies of the writes in the node's session that may have to be resent or undone. They have no session fields. */
   private commands: (Uint8Array | null)[] = [];
   private marks = new Uint8Array(this.capacity);
   /** The view and slot by which each command was routed. A command without a view is never rerouted. */
@@ -563,7 +565,7 @@ export interface ResultSink {
    * - `commands`: commands such as MSET.
    * - `transactions`: those commands, and also transactions without watched keys.
    * - `atomic`: every request, by running it as a cross-shard transaction.
-   * Any other request fails with `KvError.severalShards`.
+   * A request that may not be divided fails with `KvError.severalShards`.
    */
   readonly divides?: 'commands' | 'transactions' | 'atomic' | undefined;
   /** Looks up a script that was submitted without its text and is being rerouted to another shard. */
@@ -601,7 +603,10 @@ export class PendingCounts {
   ordered = 0;
   /** The newest command's row, or -1 if there is none. The gateway's table maintains it. */
   firstRow = -1;
-  /** A new command is held in the rerouter if its shard's `ShardView.openedAt` is at least this value. */
+  /**
+   * Keeps new commands from overtaking those that are being rerouted. A new command is also held in the rerouter if its
+   * shard's `ShardView.openedAt` is at least this value.
+   */
   heldFrom = NEVER;
   /**
    * A number that is sent with the connection's commands. While a command waits for a lock, the leader keeps later
@@ -609,7 +614,7 @@ export class PendingCounts {
    */
   lane = 0;
   /**
-   * The counters of reads and ordered commands that the shards share. Allocated with the first command, so that idle
+   * 32 pairs of counters: one for reads, and one for ordered commands. Allocated with the first command, so that idle
    * connections are cheap.
    */
   private counters: Uint32Array | null = null;

@@ -1,6 +1,7 @@
 /**
- * Tracks popped elements between their shard and their client's socket (docs/decisions/0106-kept-replies.md). Every pop
- * is either settled once its reply has been written, or undone by putting its elements back.
+ * Tracks popped elements on their way from the shard to the client's socket (docs/decisions/0106-kept-replies.md). Once
+ * a pop's reply has been written, the pop is settled (final). If the reply can't be written, the pop is undone by
+ * putting its elements back.
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../base/index.js';
 import {
@@ -26,8 +27,8 @@ import {
 } from './pending-commands.js';
 
 /**
- * The longest time that undoing a pop waits for the same connection's later pops, whose elements have to be put back
- * first.
+ * Before a pop is undone, the elements of its connection's later pops have to be put back. This is the longest wait for
+ * the results of those pops.
  */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
@@ -93,7 +94,10 @@ export class Pops {
     return this.abandoned.unanswered.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
 
-  /** Handles the result of the pop in this row. Returns the `Pop` that its sink has to settle, if any. */
+  /**
+   * Handles the result of the pop in this row of the pending table. Returns the `Pop` that its sink has to settle, if
+   * any.
+   */
   onResult(row: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
     const { table } = this.deps;
     const isUnsettled = bytes[start] === Tag.unsettled;
@@ -126,8 +130,8 @@ export class Pops {
 
 /**
  * One shard's pops that have to be undone. One command is in flight at a time, and is retried until a shard has applied
- * it. A pop that the shard has recorded as unsettled goes back to that shard. Any other pop goes to its key's current
- * owner.
+ * it. If the shard has recorded a pop as unsettled, the command goes to that shard. Otherwise, it goes to the shard
+ * that now owns the pop's key.
  */
 class PutBackQueue implements ResultSink {
   readonly unanswered = new PendingCounts();
@@ -192,8 +196,8 @@ class PutBackQueue implements ResultSink {
     this.sent = [];
     const counts = readPutBackResult(bytes, start, end, sent.length);
     if (counts !== null) deps.putBack.inc(counts.undoneCount);
-    // If the outcome is unknown, the pops aren't retried. That happens only if the session has expired, and the shard
-    // then redelivers the pops that it has recorded.
+    // If the outcome is unknown, the pops aren't retried. The outcome is unknown only if the session has expired. In
+    // that case, the shard itself undoes the pops that it has recorded.
     const doneCount =
       counts?.doneCount ??
       (isDefiniteFailure(bytes, start) || isLockedResult(bytes, start) ? 0 : sent.length);

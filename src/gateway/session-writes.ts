@@ -1,17 +1,17 @@
 /**
  * Sends writes in the node's own sessions, and looks up the outcome of writes whose responses were lost
- * (docs/decisions/0106-kept-replies.md).
+ * (docs/decisions/0106-kept-replies.md). A session is state in a shard that remembers the replies to one node's writes.
  *
  *   sent --response--> done
  *     |\--rejected--> resent with a new sequence
  *      \--response lost--> in doubt --`resolve` returns the stored reply--> done
  *                                  \--`resolve` returns `notApplied`--> rejected
  *
- * A write is never resent while it is in doubt, so it can't be applied after a later write. After a failover, the route
- * only has to resend a list of rejected commands in their original order.
+ * A write is never resent while it is in doubt, so it can't be applied after a later write. After a failover, the
+ * gateway only has to resend the rejected commands in their original order.
  *
  * A forwarded write normally uses a session. If this node leads the shard, the replica's own log shows the outcome, so
- * only writes that must not lose their replies, such as pops, use a session.
+ * only writes that must not lose their replies use a session. Pops, such as LPOP, are an example.
  */
 import {
   ByteReader,
@@ -84,7 +84,8 @@ export class SessionWrites {
     if (!isNeeded && (session.isFull || session.isRefused)) return false;
     table.setSession(row, session, session.begin());
     table.unmark(row, Mark.waitsForRoom);
-    // Copy only the commands that need it. For all others, the forwarder keeps the bytes until the deadline.
+    // The forwarder keeps a command's bytes until the deadline. So a copy is needed only if the command isn't
+    // forwarded, or is tracked past its deadline.
     const mustKeep = isLocal || table.has(row, Mark.pop | Mark.awaitsOutcome);
     if (mustKeep && table.commandOf(row) === null) table.setCommand(row, this.slab.copy(bytes, start, end));
     this.wrapInSession(row, bytes, start, end);
@@ -217,7 +218,7 @@ export class SessionWrites {
 
   /**
    * Keeps looking up the outcome of a pop, or of a write with `AWAITS_OUTCOME`, past its deadline. A pop's caller gets
-   * OUTCOME_UNKNOWN, and the elements will be put back. Returns false for all other writes.
+   * OUTCOME_UNKNOWN, and any elements that the pop removed will be put back. Returns false for all other writes.
    */
   private extendDeadline(row: number): boolean {
     const { table, answers, router, abandoned, now } = this.deps;
@@ -232,8 +233,8 @@ export class SessionWrites {
 }
 
 /**
- * Whether the node's session can be added to the write. A malformed command is sent unchanged, and `settle` is safe to
- * retry without a session.
+ * Whether the node's session can be added to the write. False if the command is malformed or already has a session.
+ * Also false for `settle` (see pops.ts), which is safe to retry without one.
  */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.settle;

@@ -1,10 +1,10 @@
 /**
- * A pop is stranded if it must be put back after its key has moved to another shard. For the shards that this node
- * leads, this module sends stranded pops to their keys' new owners
- * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
+ * Popped elements are put back if they can't be delivered to the client (pops.ts). Such a pop is stranded if its key
+ * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
+ * keys' new owners (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
  *
- * Invariant: a pop is settled in its old shard only after the new owner has committed its elements, so they arrive at
- * least once.
+ * Invariant: the old shard settles (forgets) a pop only after the new owner has committed the pop's elements, so they
+ * arrive at least once.
  */
 import { ByteWriter, type GroupId } from '../base/index.js';
 import type { Replica } from '../group/index.js';

@@ -3,8 +3,8 @@
  * notified when more are available.
  *
  * Invariants: a reader that is waiting for more events is notified at most once between two reads. Notifications happen
- * during the host's turn, but never while an entry is being applied. No reader sees a state that a snapshot is about to
- * replace.
+ * during a turn (one round of work on the node's replicas, see host/turn-loop.ts), but never while an entry is being
+ * applied. While a snapshot is being installed, no reader sees the old state.
  */
 import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
 import type { ChangeFeed, FeedAnswer, FeedPosition, Item } from '../kv/index.js';

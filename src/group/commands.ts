@@ -103,7 +103,10 @@ export interface CommandSink {
     start: number,
     end: number,
   ): void;
-  /** If set, a STALE_MAP result is delivered to `onRefused`, so that the sink can reroute the command. */
+  /**
+   * If set, a STALE_MAP result (the command went to the wrong shard) is delivered to `onRefused`, so that the sink can
+   * reroute the command.
+   */
   readonly reroutes?: true;
 }
 

@@ -1,7 +1,8 @@
 /**
  * Applies committed entries to a replica's state machine and sends the results to clients. Between entries, it serves
- * the reads whose read index has been applied. An entry with large values takes effect immediately, but the state
- * machine copies the values in pieces, over as many turns as needed, before the next entry is applied.
+ * the reads whose read index has been applied. An entry with large values takes effect immediately, but the next entry
+ * waits until the state machine has copied and hashed those values. That work is spread over as many turns of the
+ * node's main loop as needed.
  *
  * An entry with long-running requests pauses regularly, so that heartbeats and other shards aren't blocked. It counts
  * as applied only when it finishes, and nothing reads the state until then. A long-running read also pauses, and no
@@ -51,8 +52,8 @@ export class EntryApplier implements EntryResults {
   /** Callbacks to run when the paused entry finishes. */
   private waiting: (() => void)[] = [];
   /**
-   * Read batches up to this id had to wait for the last long-running entry, so they run before the next entry. 0 if
-   * there are no such batches left.
+   * The id of the newest read batch that had to wait for the last long-running entry. That batch and earlier ones run
+   * before the next entry. 0 if there are no such batches left.
    */
   private overdueReads = 0;
   private stopped = false;
@@ -249,8 +250,8 @@ export class EntryApplier implements EntryResults {
     const term = this.entry?.term ?? replica.raft.termAt(index);
     const position = replica.machine.runningPosition ?? -1;
     if (batch !== null) this.deps.proposals.fail(position);
-    // A read in the log runs only on the replica where its client is waiting. Replaying the entry skips the read and
-    // won't throw again, so the replica doesn't have to halt.
+    // An entry can also contain reads. Such a read runs only on the replica where its client is waiting. Replaying the
+    // entry skips the read and won't throw again, so the replica doesn't have to halt.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
     return new MachineFailure(cause, isRead ? null : { index, term, position });
   }
@@ -290,8 +291,9 @@ const OTHER_HOMES_MAX = 16;
 /**
  * A replica's view of its group's membership. Maps members to nodes and activates committed configurations.
  *
- * A configuration takes effect only after its record is durable (docs/decisions/0005-membership.md). No later entry is
- * applied until then, so each membership change costs one fsync.
+ * A committed configuration is also written to the log store as a separate record, and takes effect only after that
+ * record is durable (docs/decisions/0005-membership.md). No later entry is applied until then, so each membership
+ * change costs one fsync.
  */
 export class Membership {
   private savingIndex: LogIndex = 0;
@@ -299,8 +301,8 @@ export class Membership {
   /** The previous configuration. Messages to and from its members may still be in flight. */
   private previous: Configuration | null = null;
   /**
-   * The nodes of replicas that are in neither the active nor the previous configuration. Each is the node that the
-   * replica's messages came from.
+   * For each replica that is in neither the active nor the previous configuration, the node that its messages came
+   * from.
    */
   private readonly otherHomes = new Map<ReplicaId, NodeId>();
 

@@ -52,7 +52,7 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     reads: (source) =>
       (reads[source] ??= registry.counter(
         'raft_reads_total',
-        'Reads by the source of their read index: a quorum, a lease, the leader (follower) or a cached index (stale)',
+        'Reads by the source of their read index: quorum, lease, follower (fetched from the leader) or stale (cached)',
         { kind: KINDS[source] },
       )),
     leasesLost: registry.counter(
@@ -116,7 +116,7 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     feedResyncs: (reason) =>
       registry.counter(
         'feed_resyncs_total',
-        'Change feed readers that needed a full resync because their position was too old or from another history',
+        "Change feed readers that needed a full resync because their position was too old or didn't match the shard's log",
         { reason },
       ),
     snapshotStreamBytes: (direction) =>

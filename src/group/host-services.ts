@@ -33,7 +33,7 @@ export interface HostServices {
   trustedWallMs(): WallMs;
   /** Converts this node's wall clock to the time that most nodes agree on (see `ClockOffsets` in host/). */
   readonly clockOffsets: { clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs };
-  /** Adds a message to the frame that is sent to the recipient's node in this turn. */
+  /** Adds a message to the frame that is sent to the recipient's node in this turn of the event loop. */
   send(group: GroupId, message: Message): void;
   /** Calls `run` once everything that is currently in the node's next log write is durable. */
   whenDurable(run: () => void): void;
@@ -41,7 +41,10 @@ export interface HostServices {
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
   /** Whether a node has stopped responding. When the node comes back, the groups that quiesced without it are woken. */
   isNodeDown(node: NodeId): boolean;
-  /** The node that acknowledges read rounds fastest, or 0 if rounds should go to all voters. */
+  /**
+   * In a read round, a leader confirms that it still leads before it answers reads. This is the node that acknowledges
+   * such rounds fastest, or 0 if rounds should go to all voters.
+   */
   readonly nearestNode: NodeId;
   /** Whether any node in the cluster is restarting. Non-urgent work is postponed during a restart. */
   readonly isNodeRestarting: boolean;

@@ -1,4 +1,7 @@
-/** Level 4: one replica of a Raft group. replica.ts drives the replica, and each other file covers one concern. */
+/**
+ * Level 4 (see docs/architecture.md): one replica of a Raft group. replica.ts drives the replica, and each other file
+ * covers one concern.
+ */
 export type { CheckpointLimits, CheckpointOutcome } from './snapshots/replica-checkpoints.js';
 export {
   ChangeSubscriptions,

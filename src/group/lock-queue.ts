@@ -9,7 +9,8 @@
  * Invariants:
  * - A lane's commands leave the queue in order. Some commands, such as scripts, may use keys that they don't declare.
  *   Such a command is answered before the lane's next command leaves.
- * - A `prepare` counts as a lock as soon as it leaves the queue. Earlier reads are answered before it is applied.
+ * - A `prepare` counts as a lock as soon as it leaves the queue. Reads that left before the `prepare` are answered
+ *   before the `prepare` is applied.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
  *   transaction (see `STUCK_AFTER_MS`).
  * - A `prepare` that waited for a stuck transaction from the same driver is returned to the driver to be resent.
@@ -43,8 +44,9 @@ export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
- * A script that is queued behind this many commands in its lane makes new `prepare` requests wait. Once the existing
- * locks are released, the lane's commands can leave the queue together instead of one at a time.
+ * While the shard has locks, a lane's scripts leave the queue one at a time. So if a script is queued behind this many
+ * commands in its lane, new `prepare` requests must wait. Once the existing locks are released, the shard has none, and
+ * the lane's commands can leave together.
  */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
@@ -268,8 +270,9 @@ export class LockQueue {
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
     else if (lane !== NO_LANE) this.backlogs.set(lane, 0);
-    // The queue becomes this command's sink, and reads stay in order only if they share a sink. The command therefore
-    // goes through the log, with flags that keep it after earlier reads and after writes that are waiting for memory.
+    // The read queue keeps reads in order only if they have the same sink (the object that receives the result). This
+    // command's sink is now `queued` instead of its connection. The command therefore goes through the log, with flags
+    // that keep it after earlier reads and after writes that are waiting for memory.
     this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads));
   }
 

@@ -22,8 +22,9 @@ const CLOCK_SKEW_MS_MAX = 500;
  * Returns how many milliseconds a group's log time is ahead of the wall clock time that most nodes agree on, or 0 if
  * the difference is within normal clock skew.
  *
- * `trustedWallMs` is never ahead of that cluster-wide time, so the peers' clocks only need to be consulted if the log
- * time is ahead of `trustedWallMs`.
+ * `trustedWallMs` is this node's wall clock, or the median of the peers' clocks if this node is far ahead of them. It
+ * is never later than the time that most nodes agree on. So if the log time isn't ahead of `trustedWallMs`, the result
+ * is 0 without looking at the peers' clocks.
  */
 export function aheadOfClusterTimeMs(
   logTimeMs: number,
@@ -58,9 +59,9 @@ export class LogClock {
   }
 
   /**
-   * Returns the current log time in milliseconds. `trustedWallMs` is the wall clock, capped at the median of the peers'
-   * clocks. `appliedStampMs` is the timestamp of the last applied entry. `appliedStampMs` is needed because entries
-   * from earlier leaders may be applied after this replica became leader.
+   * Returns the current log time in milliseconds. `trustedWallMs` is the wall clock, or the median of the peers' clocks
+   * if this node is far ahead of them. `appliedStampMs` is the timestamp of the last applied entry. `appliedStampMs` is
+   * needed because entries from earlier leaders may be applied after this replica became leader.
    */
   now(monoMs: MonoMs, trustedWallMs: WallMs, appliedStampMs = 0): number {
     if (appliedStampMs > this.currentMs) this.currentMs = appliedStampMs;

@@ -15,8 +15,8 @@ const HEARTBEATS_MIN = 10;
 
 /**
  * Detects that this replica lost the end of its log, because its disk didn't keep entries that it acknowledged. A
- * leader never sends a follower a commit index above what the follower acknowledged. A heartbeat with such an index is
- * therefore either malformed (raft/dispatch.ts) or proof that the follower's log has shrunk.
+ * leader never sends a follower a commit index above what the follower acknowledged. So if a heartbeat's commit index
+ * is beyond the end of the follower's log, either the heartbeat is malformed (raft/dispatch.ts) or the log has shrunk.
  */
 export class LostTailCheck {
   private leader: ReplicaId = 0;
@@ -42,7 +42,8 @@ export class LostTailCheck {
  * group then continues with a shorter log. A replica that still has the entry has diverged from the others.
  *
  * The check relies on how a leader probes a follower: the leader starts at the end of its own log, and backs up only to
- * where the two logs match. A leader that has the entry therefore never probes an earlier index.
+ * where the two logs match. If the leader has the committed entry, the logs match at that entry, so the leader never
+ * backs up past it.
  */
 export class LostCommitCheck {
   /** The leaders of all terms up to this one are known to have the committed entries. */

@@ -102,7 +102,10 @@ export interface Machine extends StateMachine {
    * no items with absolute expiration times.
    */
   aheadOfWallMs?: number;
-  /** The cluster version that the group's log has reached. Absent for the meta group, which keeps it in its state. */
+  /**
+   * The cluster version that the group's log has reached. Absent for the meta group, whose version is a field of the
+   * meta state instead.
+   */
   readonly clusterVersion?: number;
   /** The change feed. Absent for the meta group. */
   readonly feed?: ChangeFeed;
@@ -116,15 +119,13 @@ export interface Machine extends StateMachine {
   /** Reports key accesses to the sampler. Loading a snapshot detaches the sampler. */
   setSampler?(sampler: KeySampler | null): void;
   /**
-   * Pop commands whose replies may not have reached the client, by session. They may have to be undone. Absent for the
-   * meta group.
+   * Pop commands whose replies may not have reached the client, by session. If a reply is lost, the pop may have to be
+   * undone so that its elements aren't lost too. Absent for the meta group.
    */
   readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
-  /**
-   * The shard's part of each cross-shard transaction, and the function that hashes keys for locking. Absent for the
-   * meta group.
-   */
+  /** The shard's part of each cross-shard transaction. Absent for the meta group. */
   readonly transactions?: ShardTransactions;
+  /** Hashes a key for transaction locks. Absent for the meta group. */
   hash?(bytes: Uint8Array, start: number, end: number): number;
   /** Absent if the state machine has no evictable items. */
   readonly memory?: MachineMemory;
@@ -135,15 +136,17 @@ export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
   /**
-   * Records which keys in different slots have been used together by one request (base/linked-keys.ts). Expired records
-   * are included.
+   * Each link records that one request used keys from different slots together (base/linked-keys.ts). Expired links are
+   * included.
    */
   readonly links: readonly LinkedKeys[];
-  /** Removes and returns the links that reads have discovered, for an `addLinks` command. Null if there are none. */
+  /**
+   * Removes and returns the links that read requests have recorded, for an `addLinks` command. Null if there are none.
+   */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`, which deletes keys in slots that the shard doesn't own. */
   readonly isDroppingStrays: boolean;
-  /** Whether any key placement points to a slot in this shard. */
+  /** Whether any placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
@@ -161,8 +164,9 @@ export interface MachineMemory extends ValueLengths {
   /** The key prefix rules and their current usage. */
   readonly rules: ShardRules;
   /**
-   * Writes the next command that a rule needs, or nothing if no item to evict was found. Returns false if the next call
-   * should wait for a tick.
+   * Writes the next command that enforces a key prefix rule. It either applies new rules to existing keys, or evicts
+   * items from a prefix that is over its limit. Writes nothing if no item to evict was found. Returns false if the next
+   * call should wait for a tick.
    */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /**

@@ -32,15 +32,16 @@ import type { ReplicaContext } from './replica-context.js';
 
 // ---- read queue -------------------------------------------------------------------------------------------------
 //
-// A replica's pending reads, in batches. Reads share a batch if they arrive in the same turn and get their read index
-// from the same source. A batch goes through these states:
+// A replica's pending reads, in batches. Reads share a batch if they arrive in the same event loop turn and get their
+// read index from the same source. A batch goes through these states:
 //
 //   open       collecting the reads of the current turn
 //   requested  waiting for its read index
 //   confirmed  has its read index, and runs once the replica has applied the log up to that index
 //
-// A read may find an item that has expired by the clock, but not yet by log time. The leader then proposes a "time
-// entry", which has no commands and only advances the log time, and the read waits for that entry.
+// A read may find an item that has expired by the clock, but not yet by log time (the timestamp of the last applied
+// entry). The leader then proposes a "time entry", which has no commands and only advances the log time, and the read
+// waits for that entry.
 
 const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.quorum,
@@ -86,8 +87,9 @@ export class ReadBatch {
    */
   asOfMs: MonoMs = -Infinity;
   /**
-   * Whether every read in the batch was forwarded by a follower (the witness) that still recognized this leader and
-   * forms a quorum with it. Such a batch needs no read round (`Raft.isConfirmedBy`).
+   * Whether every read in the batch has a witness, which is a follower that forwarded the read while it still
+   * recognized this leader. A witness and the leader must form a quorum. The leader then needs no round of messages to
+   * confirm that it still leads (`Raft.isConfirmedBy`).
    */
   isWitnessed = false;
   /**
@@ -128,7 +130,7 @@ export class ReadBatch {
     this.tokens.push(token);
   }
 
-  /** Whether the batch has an unanswered read for this sink. */
+  /** Whether the batch has an unanswered read for this sink. A sink is the object that receives a read's result. */
   hasSink(sink: CommandSink): boolean {
     return this.sinks.indexOf(sink, this.answered) >= 0;
   }
@@ -300,8 +302,9 @@ export class ReadQueue {
 
   /**
    * Removes and returns a batch of time reads that would deadlock with the entry at `index`, or null if there is none.
-   * The entry waits for all batches with an id up to `barrier`, so a deadlock arises if one of them is waiting for this
-   * entry or a later one. The caller serves the reads as of the entry's timestamp.
+   * The entry must not overtake earlier reads, so it waits for all batches with an id up to `barrier`. A deadlock
+   * arises if one of those batches is waiting for this entry or a later one. The caller serves the reads as of the
+   * entry's timestamp.
    */
   takeTimeReadUpTo(barrier: number, index: LogIndex): ReadBatch | null {
     const at = this.confirmed.findIndex((batch) => batch.id <= barrier && batch.index >= index);
@@ -469,8 +472,8 @@ export class ReadIndex {
 
   /**
    * Whether a confirmed batch must go through a quorum again to avoid overtaking earlier reads. This happens only with
-   * leases. A batch whose lease has expired must request a new index, and later batches that already have an index
-   * would otherwise run first.
+   * leases. When the lease expires, an earlier batch may have to request a new index while later batches already have
+   * theirs. Without this check, the later batches would run first.
    */
   isOutOfOrder(batch: ReadBatch): boolean {
     if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;
@@ -630,7 +633,8 @@ export interface TimeReadQueue {
  * read" therefore waits on the leader until that entry is applied. Other replicas reject a time read with `NOT_LEADER`,
  * so that it is retried on the leader.
  *
- * A read that hits a lock is redirected too, because only the leader can queue it (lock-queue.ts).
+ * A read of a key that a transaction has locked is also retried on the leader, because only the leader can queue the
+ * read until the lock is released (lock-queue.ts).
  *
  * A long-running read pauses and continues in later turns. The state doesn't change in the meantime (entry-applier.ts).
  *

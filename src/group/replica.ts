@@ -263,7 +263,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.suspect === null && !this.isInstalling && !this.refusesClients;
   }
 
-  /** The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
+  /**
+   * The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. In a read round, a
+   * quorum confirms that the leader is still the leader.
+   */
   get witnessTerm(): Term {
     return this.stopped ? 0 : this.raft.witnessTerm;
   }
@@ -332,9 +335,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   // ---- client commands, submitted between turns ----------------------------------------------------------------
 
   /**
-   * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Only
-   * `afterReads` and `alone` in `flags` (commands.ts) are used. `lane` identifies the connection, or is 0 for none.
-   * Commands with the same lane stay in order if one of them has to wait for a lock.
+   * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Of
+   * the `flags` (commands.ts), only `afterReads` and `alone` are used. `lane` identifies the connection, or is 0 for
+   * none. Commands with the same lane stay in order if one of them has to wait for a lock.
    */
   submitWrite(
     command: Uint8Array,
@@ -367,8 +370,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Submits a read that bypasses the log. Only the consistency level in `flags` (commands.ts) is used. For a forwarded
-   * read, `isWitnessed` is the result of `Raft.isConfirmedBy`.
+   * Submits a read that bypasses the log. Only the consistency level in `flags` (commands.ts) is used. `isWitnessed`
+   * means that the follower that forwarded the read has already confirmed this replica's leadership
+   * (`Raft.isConfirmedBy`).
    */
   submitRead(
     command: Uint8Array,

@@ -26,8 +26,8 @@ interface PeerClock {
  *
  * Each peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock is therefore
  * detected immediately, without waiting for the next frames. Otherwise a leader would put wrong timestamps on entries
- * until those frames arrive. That couldn't be undone, because log time never goes backward. The stored value also stays
- * valid while a peer is silent, because clocks drift apart by at most a few seconds per day.
+ * until those frames arrive. That couldn't be undone, because timestamps in the log never go backward. The stored value
+ * also stays valid while a peer is silent, because clocks drift apart by at most a few seconds per day.
  *
  * However, all clocks can jump together, for example when the time is set on a VM host or a time server. Readings from
  * before the jump are then outdated. If all peers that have reported since the jump agree with this node, only those
@@ -68,9 +68,9 @@ export class ClockOffsets {
   }
 
   /**
-   * Like `medianMs`, but used to decide what time it is. If only two clocks are live, the node that went silent most
-   * recently provides the third. However wrong that clock is by now, the median of the three lies between the two live
-   * clocks.
+   * Like `medianMs`, but used to decide what time it is. A median needs three clocks. If only two are live, the clock
+   * of the node that went silent most recently is added. However wrong that clock is by now, the median of the three
+   * lies between the two live clocks.
    *
    * This median must not decide which nodes may be leaders. If the silent node's clock were the median, both live nodes
    * could be considered wrong, and neither could campaign.
@@ -154,8 +154,9 @@ function isSilent({ heardAtMs, isEnded }: PeerClock, monoMs: MonoMs): boolean {
 
 /**
  * Returns the median of the clock offsets, or null if there are fewer than three. With an even number of clocks, the
- * middle two may be an hour apart, and their average would be a time that no clock shows. This function picks whichever
- * of the two is closer to this node's clock, or this node's clock if it lies between them.
+ * middle two may be an hour apart, and their average would be a time that no clock shows. So if this node's clock lies
+ * between the two, it is taken as the median. Otherwise the median is whichever of the two is closer to this node's
+ * clock.
  */
 function medianOf(all: number[]): number | null {
   if (all.length < 3) return null;

@@ -108,8 +108,8 @@ function othersHaveQuorum(status: RaftStatus): boolean {
 const RECOVERY_MS = 30_000;
 
 /**
- * Tracks which nodes are low on disk space. Such a node rejects writes, so it must not be a leader. Every node reports
- * its status in each Raft frame.
+ * Tracks which nodes are low on disk space. Such a node rejects writes, so it must not be a leader. Each batch of Raft
+ * messages that a node sends says whether the node is low on space.
  */
 export class PeerDiskStatus {
   private shortAtMs: MonoMs = -Infinity;

@@ -1,7 +1,7 @@
 /**
  * Hosts all of a node's replicas. It wires up the components that they share, passes network events to those
- * components, and provides the node's services to each replica (`ReplicaHost`). The actual work is done in turns; see
- * turn-loop.ts.
+ * components, and provides the node's services to each replica (`ReplicaHost`). The actual work is done by the node's
+ * main loop, whose iterations are called turns (turn-loop.ts).
  */
 import {
   assert,
@@ -504,7 +504,7 @@ export class CheckpointQueue {
 const DOWNTIME_MS_MAX = 10_000;
 /** The time allowed for a restarted node to load its replicas and catch up. */
 const CATCH_UP_MS = 3_000;
-/** In each period of this length, restarts postpone work for at most `RESTART_MS_MAX` in total. */
+/** In each period of this length, `RestartWatch` postpones background work for at most `RESTART_MS_MAX` in total. */
 const PERIOD_MS = 60_000;
 const RESTART_MS_MAX = 30_000;
 

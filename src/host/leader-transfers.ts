@@ -3,11 +3,12 @@
  * shutdown, a replica move, a wrong clock or an administrator's request. That way there is one rule for choosing the
  * transferee, one backoff policy and one metric.
  *
- * The transferee must be a voter that is replicating, was recently active, isn't suspect, and is on a node that accepts
- * leadership. If several voters qualify, these criteria apply in order:
+ * The transferee must be a voter that is replicating, was recently active, and hasn't reported lost data. Its node must
+ * be up, with a correct clock and enough disk space, and must not be shutting down. If several voters qualify, these
+ * criteria apply in order:
  *   1. Its node isn't shedding leadership. A node that is being drained would soon transfer leadership again.
  *   2. It has had the fewest failed transfers in this term.
- *   3. It is the leader that placement prefers.
+ *   3. It is the group's preferred leader.
  *   4. It is missing the fewest entries.
  *   5. Its node has received the fewest transfers from this node.
  *

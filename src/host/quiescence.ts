@@ -151,9 +151,9 @@ export type NodeEvent =
   | { readonly kind: 'leaderships_ended'; readonly node: NodeId; readonly groups: readonly GroupId[] | null }
   /** The node's process is known to have exited. */
   | { readonly kind: 'process_ended'; readonly node: NodeId }
-  /** The node is reachable again or has restarted. Groups led by this node may have quiesced without it. */
+  /** `node` is reachable again or has restarted. Groups that the local node leads may have quiesced in its absence. */
   | { readonly kind: 'back'; readonly node: NodeId }
-  /** This node was blocked for so long that other nodes consider it down. Its leaders must send heartbeats. */
+  /** The local node was blocked for so long that others consider it down. The groups it leads must send heartbeats. */
   | { readonly kind: 'stalled' };
 
 /**
@@ -164,10 +164,11 @@ export type NodeEvent =
 const LINK_UP_TIMEOUT_FACTOR = 4;
 
 /**
- * Frames with a lower boot number than the last one seen are normally delayed frames from the node's earlier process,
- * and stop within this time. If they keep arriving for longer, the node's boot number has really decreased, and the
- * frames are accepted. That can happen because a node whose disk has lost data takes its boot number from the wall
- * clock, which may have been set too far ahead at an earlier boot.
+ * A node's boot number increases with each restart. Frames with a lower boot number than the last one seen are normally
+ * delayed frames from the node's earlier process, and stop within this time. If they keep arriving for longer, the
+ * node's boot number has really decreased, and the frames are accepted. A decrease is possible because a node whose
+ * disk has lost data takes its boot number from the wall clock. If that happens twice, and the clock was too far ahead
+ * the first time, the second number is lower.
  */
 const LATE_FRAMES_MS_MAX = 5_000;
 
@@ -318,11 +319,11 @@ const WAKE_MS = 60_000;
 /**
  * Ticks the replicas whose groups are awake. A replica leaves the list when its group quiesces, and rejoins it in the
  * turn in which it wakes up. Quiesced groups therefore cost almost nothing, however many there are. Each quiesced
- * replica is only checked once per second, and is woken if it is the leader and has expired items.
+ * replica is checked at most about once per second, and is woken if it is the leader and has expired items.
  *
  * Checking a replica is cheap, but waking it costs messages and disk writes. If many shards always had expired items,
- * none would stay quiesced. Each tick therefore wakes only as many replicas as it takes to reach all of them within a
- * minute, which is usually one.
+ * none would stay quiesced. The number of replicas woken per tick is therefore limited, usually to one. The limit is
+ * just high enough to wake every replica within a minute.
  */
 export class TickScheduler {
   private readonly ticking: Replica[] = [];
@@ -378,8 +379,8 @@ export class TickScheduler {
 
 const ANNOUNCE_MS = 2000;
 /**
- * The maximum number of groups that a frame header lists as no longer led by this node. If a peer has missed a group
- * that is no longer listed, the peer wakes every group that this node led.
+ * The maximum number of groups that a frame header lists as no longer led by this node. If a peer missed the
+ * announcement of a group that has since dropped off the list, the peer wakes every group that this node led.
  */
 const GROUPS_MAX = 64;
 

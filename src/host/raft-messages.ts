@@ -55,8 +55,8 @@ export interface MessageInboxDeps {
 }
 
 /**
- * Buffers Raft messages from other nodes until the next turn, which delivers them to their replicas. Messages that no
- * local replica can accept are dropped and counted.
+ * Buffers Raft messages from other nodes until the next turn (one pass of the node's work loop, turn-loop.ts). The turn
+ * delivers them to their replicas. Messages that no local replica can accept are dropped and counted.
  *
  * Large appends are held while the next log write is full, along with later appends for the same groups. A log write
  * therefore contains little more than one large value, and other messages aren't delayed.
@@ -186,9 +186,9 @@ export class MessageInbox implements RaftFrameVisitor {
 }
 
 /**
- * A frame is sent as soon as it exceeds this size, without waiting for the end of the turn. Even with the append that
- * took it over the limit, the frame is small enough for the link to send in one piece. Heartbeats in the frame
- * therefore never wait behind large frames.
+ * A frame is sent as soon as it exceeds this size, without waiting for the end of the turn. The limit leaves space for
+ * one more append below the size at which a link splits a frame into pieces. A split frame would queue behind large
+ * frames, which would delay its heartbeats.
  */
 const FRAME_BYTES_MAX = 120 * 1024;
 

@@ -109,8 +109,8 @@ export class SnapshotTransfers {
         offer.transfer,
         `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
       );
-      // Without a response from the core, the leader could repeat the offer forever: it can't probe a follower whose
-      // last known entry is before the start of the leader's log. So pass the offer to the core as a snapshot message.
+      // The leader believes that this replica needs entries that the leader has discarded, so it can't probe with an
+      // append and could repeat the offer forever. So pass the offer to this replica's Raft core as a snapshot message.
       // The core's response tells the leader how far this replica's log is known to match.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));
       return;

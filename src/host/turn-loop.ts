@@ -5,7 +5,7 @@
  *   1. Raft messages from peers are delivered to their replicas, and then ticks are processed.
  *   2. Submitted commands are proposed as log entries, and reads request a read index.
  *   3. Each replica's `Ready` is taken from its Raft core and processed.
- *   4. One frame is sent to each peer.
+ *   4. One frame is queued for each peer. The socket write happens after the turn.
  *   5. One log write for all groups is started, unless one is already in flight.
  *   6. Committed entries are applied, and replies are sent.
  *   7. Forwarded commands and their replies join the frames from step 4, so that each peer needs one socket write.
@@ -14,8 +14,8 @@
  *
  * Invariants:
  * - Turns don't nest, and at most one log write is in flight.
- * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. After applying for `APPLY_MS_MAX`, it applies at
- *   most one more entry per replica. The rest waits for the next turn.
+ * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. Once it has spent `APPLY_MS_MAX` applying entries,
+ *   it applies at most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
  */
 import { assert, type Fatal, type ReadyNumber } from '../base/index.js';
@@ -296,7 +296,7 @@ export class TurnLoop {
       const mustWait = isLarge && hasAppliedLarge && clock.monoMs() >= untilMs;
       hasAppliedLarge ||= isLarge;
       const hasMore = mustWait || replica.applyCommitted(untilMs) || replica.hasReady;
-      // A role change may have released commands that were still held during this turn's proposal step.
+      // A new leader, or one that is transferring leadership, holds commands back. That may have ended since step 2.
       const hasCommands = replica.hasOpenReads || (replica.hasClientWork && !store.writing);
       if (hasMore || hasCommands) this.markDirty(replica);
     }

@@ -132,7 +132,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
   nextDueMs(): number;
 
-  /** The state machine itself, as used by write admission to keep the shard within its budget. */
+  /** This same object. Write admission reads the memory figures through it, to keep the shard within its budget. */
   readonly memory: Kv;
   /** Memory of the table and the evictor. */
   readonly memoryBytes: number;
@@ -145,8 +145,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
   /**
-   * Describes the keys in different slots that requests have used together (state/key-links.ts). Includes expired
-   * links.
+   * A link records that a request used keys from different slots together (state/key-links.ts). This list includes
+   * expired links.
    */
   readonly links: readonly LinkedKeys[];
   /**
@@ -155,9 +155,9 @@ export interface Kv extends StateMachine, ValueLengths {
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`, to remove keys that the shard still stores but doesn't own. */
   readonly isDroppingStrays: boolean;
-  /** Whether any key placement points to a slot in this shard. */
+  /** Whether a placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
-  /** The part of `charge` used by placed keys that are never evicted. */
+  /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
   /**
    * The shard's state for cross-shard transactions. Loading a snapshot replaces this object, so don't keep a reference.
@@ -173,7 +173,10 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** These two methods refer to the request last passed to `growthOf`. See requests/admission.ts. */
+  /**
+   * These two methods tell whether the request last passed to `growthOf` may run while memory is full. It may if its
+   * keys can go straight to disk, or if it needs no more memory. See requests/admission.ts.
+   */
   mayWriteToDisk(): boolean;
   addsNothing(): boolean;
   /** The shard's disk storage for rarely used (cold) items, or null if it has none. */
@@ -196,7 +199,8 @@ export interface Kv extends StateMachine, ValueLengths {
   rehash(): StateRehash;
   /**
    * How far the shard's time is ahead of the wall clock, in milliseconds (0 while they agree). Not part of the state.
-   * Reads subtract it to reply in wall-clock time. Writes get the offset from their log entry.
+   * Reads subtract this offset from the times in their replies, to get wall-clock time. Writes get the offset from
+   * their log entry.
    */
   aheadOfWallMs: number;
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
@@ -214,8 +218,8 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Compacts the table by at most `itemsMax` items to release memory. Returns false if there was nothing to do. */
   maintain(itemsMax: number): boolean;
   /**
-   * Empties the table and releases its frozen views. This must be done explicitly, because all tables share memory. A
-   * snapshot that is still being read then reports that it is incomplete.
+   * Empties the table and releases its point-in-time views. This must be done explicitly, because the table's memory
+   * comes from a pool that all tables share. A snapshot that is still being read then reports that it is incomplete.
    */
   close(): void;
   /** Whether `maintain` has started compacting the table and hasn't finished. */

@@ -1,4 +1,6 @@
-/** Level 1: one shard's state machine, and the binary encoding of its commands and results. */
+/**
+ * Level 1 (see docs/architecture.md): one shard's state machine, and the binary encoding of its commands and results.
+ */
 export type { Kv, KvOptions, ReadStatus } from './api.js';
 export { createKv, DEFAULT_FEED } from './kv.js';
 export { SHARED_ARENAS } from './table/arenas.js';

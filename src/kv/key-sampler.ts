@@ -4,7 +4,7 @@
  *
  *   - Accesses are sampled at random, about `SAMPLES_PER_ROUND` between two calls of `advance`. They yield hot keys,
  *     load per slot, and reads and misses per prefix. Under light load, every access is sampled.
- *   - Keys are selected by hash and tracked through expiry and eviction. They explain why misses happen.
+ *   - Some keys, selected by hash, are tracked to see when they expire or are evicted. This shows why reads miss.
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
@@ -111,7 +111,7 @@ export class KeySampler {
   private followedMask = FOLLOWED_ONE_IN_MIN - 1;
   private charge = 0;
 
-  /** Call this a few times per second, with the number of items on the node and the sum of their charges. */
+  /** Call this a few times per second, with the number of items on the node and their total size (`chargeOfItem`). */
   advance(nowMs: WallMs, items: number, charge: number): void {
     this.hotKeys.advance(nowMs);
     this.slotLoad.advance(nowMs);
@@ -239,12 +239,12 @@ function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
   return keyBytes.subarray(keyStart, keyEnd);
 }
 
-/** A longer key is identified by its first bytes, its length and its slot. */
+/** Only this many bytes of a hot key are kept. Longer keys are told apart by these bytes, their length and slot. */
 export const KEY_BYTES_SHOWN_MAX = 256;
 const HOT_STEP_MS = 10_000;
 const HOT_STEPS = 6;
 const HOT_KEYS_MAX = 512;
-/** A key with fewer samples may have been sampled by chance. */
+/** A key needs this many samples to be reported as hot, unless every access to it was sampled. */
 const SAMPLES_MIN = 10;
 
 /** One sampled access to a key. */

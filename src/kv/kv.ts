@@ -95,8 +95,9 @@ class ShardKv implements Kv, LocalState {
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
   /**
-   * The work debt (work-budget.ts) of reads that run as part of a log entry. Each such read runs on only one replica,
-   * so this debt isn't part of the state.
+   * Work debt is recent heavy work, which lowers the budget of later requests (work-budget.ts). This is the debt of
+   * reads that run as part of a log entry. Each such read runs on only one replica, so this debt isn't part of the
+   * state.
    */
   private readonly readDebt: WorkDebt;
   // For the running read: where its result begins, and the time passed to `readAt` (or 0).
@@ -295,7 +296,7 @@ class ShardKv implements Kv, LocalState {
   private recordHash(): void {
     const { context } = this.writes;
     // Skip the state hash while a large value's digest is deferred, such as after an append, because computing it takes
-    // a pass over the whole value. An entry with a `mark` always gets a hash.
+    // a pass over the whole value. A `mark` command asks for the hash after its entry, so that hash is never skipped.
     if (!this.state.databases.isSummed && !context.isMarked) return;
     context.isMarked = false;
     hashState(this.state, this.digest);
@@ -505,9 +506,10 @@ class ShardKv implements Kv, LocalState {
   }
 
   /**
-   * The eviction policy to apply. With a cold tier, `volatile` is treated as `none`, because the evictor also chooses
-   * items without an expiry, to move them to disk. If the disk filled up before the move, `evict` would drop those
-   * items, which `volatile` must never do. Under `none`, the leader proposes `demote` instead, which keeps them.
+   * The eviction policy to apply. `volatile` must never drop an item that has no expiry. But with a cold tier, the
+   * evictor also chooses such items, to move them to disk. If the disk filled up before the move, the `evict` command
+   * would drop them. So with a cold tier, `volatile` is treated as `none`. The leader then proposes `demote` instead of
+   * `evict`, and `demote` keeps the items.
    */
   private get policyInForce(): EvictionPolicy {
     return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
@@ -595,7 +597,7 @@ class ShardKv implements Kv, LocalState {
     this.feed.close();
   }
 
-  /** Drops the old state. Its tables are kept until their frozen views have been read. */
+  /** Drops the old state. Its tables are kept while a snapshot or another reader has a point-in-time view of them. */
   private replaceState(state: ShardState): void {
     this.dropWork(state);
     this.state.databases.clear();

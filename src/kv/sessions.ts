@@ -44,8 +44,8 @@ const NODES_FACTOR = 2;
 export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
 /**
  * While the memory for long replies is full, a session that holds fewer bytes than this may still store more. This
- * applies until the total reaches twice the memory limit (four times for a node's session). It keeps inactive sessions
- * from blocking active ones.
+ * applies until the total reaches twice the memory limit (four times for a node's session). That way, inactive sessions
+ * that have filled the memory don't block active ones.
  */
 export const SESSION_SHARE_BYTES = 64 * 1024;
 /** While the memory for long replies is full, long replies are dropped once they reach this age. */
@@ -54,19 +54,21 @@ export const LONG_REPLY_KEPT_MS = 60_000;
 const ALWAYS_KEPT_BYTES_MAX = 128;
 /** Longer lifetimes are rejected, so that every session is eventually dropped, whatever clients request. */
 export const SESSION_LIFETIME_MS_MAX = 3_600_000;
-/** A session may be granted at most this far ahead of the log's time. */
+/** A session's start time (`grantedMs`) may be at most this far ahead of the log's time. */
 const SESSION_AHEAD_MS_MAX = 60_000;
 /** The number of the special session that records which sessions are rejected after a recovery. */
 const REFUSAL = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
- * The total number of unused reply slots that sessions may keep until the next sweep. A pipelining client fills and
- * empties its slots in every round trip, so its arrays would otherwise be reallocated each time.
+ * A session stores each reply in a slot of an array. This is the total number of unused slots that sessions may keep
+ * until the next sweep. A pipelining client fills and empties its slots in every round trip, so its arrays would
+ * otherwise be reallocated each time.
  */
 const SPARE_PLACES = 8192;
 
 export class Sessions {
+  /** Pops whose replies may not have reached their clients yet. */
   readonly pops = new UnsettledPops();
   /** Bytes of all long replies. */
   longBytes = 0;

@@ -48,7 +48,7 @@ export class WorkBudget {
    */
   sliceEnd = 0;
   memoryBytesLeft = 0;
-  /** The part of the slice that reaches beyond the end of the budget. */
+  /** If the budget has fewer steps left than a full slice, the slice is cut short by this many steps. */
   private spareSliceSteps = 0;
   private memoryBytesMax = 0;
 
@@ -138,10 +138,11 @@ export class WorkBudget {
 }
 
 /**
- * Bounds the work of a whole entry, and of entries that follow each other closely (docs/decisions/0072-work-budget.md).
+ * Work debt limits the total work of all requests in a log entry, and of entries that follow each other closely
+ * (docs/decisions/0072-work-budget.md).
  *
- * Every request gets `FREE_STEPS`. Whatever it uses beyond that is debt, which is paid off as the log's time passes. As
- * the debt approaches `DEBT_STEPS_MAX`, requests get smaller budgets.
+ * Every request gets `FREE_STEPS`. Whatever it uses beyond that is debt. The debt is paid off over time, as measured by
+ * the log entries' timestamps. As the debt approaches `DEBT_STEPS_MAX`, requests get smaller budgets.
  */
 
 /** Enough for a script or a transaction of about a hundred commands. */
@@ -242,16 +243,16 @@ export function stepsForRemoval(item: StoredItem): number {
 
 /**
  * Charges for edits of large values, such as APPEND and SETBIT. An edit normally costs only the bytes that it writes,
- * because the table hashes the value later. But the table defers hashing for a limited number of bytes. If an entry
- * alternates between values that exceed that limit, whole values are hashed repeatedly.
+ * because the table hashes the value later. But the table defers hashing for a limited number of bytes. If one log
+ * entry edits several values in turn, and together they exceed that limit, whole values are hashed repeatedly.
  */
 export class EditCosts {
   private versionBeforeEntry = 0;
   /** Bytes of the large values that this entry has written or edited. */
   private changedBytes = 0;
   /**
-   * Hash and new version of the last edited item. The hash alone isn't enough, because SCAN exposes hashes and clients
-   * could find collisions.
+   * Key hash and new version of the last edited item. The hash alone isn't enough, because SCAN exposes hashes and
+   * clients could find collisions.
    */
   private lastEditedHash = -1;
   private lastEditedVersion = 0;

@@ -5,10 +5,10 @@
  *   bootstrap: u8 1 | encoded state            (ignored once there is a cluster)
  *   report: u8 4 | u32 group | members         (a group's configuration; stored if its version is higher, and rejected
  *                                               if it can't have come from the group's leader)
- *   set:    u8 5 | name | value                (a cluster setting; an empty value restores the default)
+ *   set:    u8 5 | name | value | [expected]   (a cluster setting; an empty value restores the default)
  *   shares: u8 6 | u64 map version | u32 count | (u32 group | u64 bytes | u64 items)…
  *                                              (the shards' memory shares; ignored if the map has changed since)
- *   raise:  u8 8 | u32 to                      (the cluster version, if every node supports it)
+ *   raise:  u8 8 | u32 to                      (raises the cluster version, if every node supports it)
  *
  * The other commands are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts. state.ts
  * describes the encoding of users and skipped requests.
@@ -114,7 +114,10 @@ export function encodeStoreUsers(users: StoredUsers): Uint8Array {
   return w.take();
 }
 
-/** `seen` is the map version from before the replicas were queried. */
+/**
+ * Encodes an operator's decision to skip a request in a shard's log (docs/decisions/0073-apply-failures.md). The
+ * shard's replicas are queried first, and `seen` is the map version from before that query.
+ */
 export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.skipRequest);
@@ -203,8 +206,8 @@ function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest
   const { skipped = [], mapVersion } = state;
   if (isSkipped(state, request)) return { state, nodeId: 0 };
   // Reject the command if the map has changed since the replicas were queried, because their responses may be out of
-  // date. A node that has restarted since then may have applied the request after all, and a new member wasn't queried
-  // at all.
+  // date. A node that has restarted since then may have applied the request that is to be skipped, and a new member
+  // wasn't queried at all.
   if (seen !== mapVersion)
     return refused(state, 'REFUSED', 'the cluster changed while the replicas were being checked; try again');
   if (skipped.length >= SKIPPED_REQUESTS_MAX)
@@ -249,7 +252,8 @@ function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers
 
 /**
  * The maximum number of a group's configuration versions that the meta group may have missed. The meta group initiates
- * most changes itself. A group changes on its own only to replace a suspect replica, which takes three versions.
+ * most changes itself. A group changes on its own only to replace a replica that may have lost data. That takes three
+ * versions.
  */
 const VERSIONS_MISSED_MAX = 1_000;
 /**

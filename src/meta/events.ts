@@ -193,13 +193,13 @@ export function eventText(text: string): string {
 }
 
 /**
- * The name of the read-only setting (settings/cluster-values.ts). Its value may end with the token of the one client
- * that may still write. Events omit that token, because it is meaningless to people.
+ * The name of the read-only setting (settings/cluster-values.ts). Its value may end with a number that identifies the
+ * one client that may still write. Events omit that number, because it is meaningless to people.
  */
 const READ_ONLY = 'readOnly';
 /**
- * The entries in which backups and restores keep their state. They may contain locations and prefixes, so events never
- * show them.
+ * The entries of `MetaState.settings` in which backups and restores keep their state. They may contain locations and
+ * prefixes, so events never show them.
  */
 const LAST_BACKUP = 'backup:last';
 const ARCHIVE = 'backup:archive';
@@ -212,8 +212,8 @@ export type AddEvent = (kind: ClusterEventKind, text: string, node?: NodeId, sha
  * Derives events from a change to the cluster state. Every meta group replica does this as it applies the change, so
  * these events need no log entry, and are never lost or duplicated.
  *
- * The set of changes that produce events determines the event ids, so it is part of the cluster version. The wording
- * isn't.
+ * All replicas must assign the same event ids, so they must agree on which changes produce events. Changing that
+ * requires a new cluster version. Rewording an event doesn't.
  */
 export function addEventsBetween(before: MetaState, after: MetaState, add: AddEvent): void {
   const { clusterId, clusterVersion, nodes, shards } = after;
@@ -271,8 +271,8 @@ function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): v
   };
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
-    // Entries named `readOnly.*` produce no events, because a process that follows another cluster constantly stores
-    // its progress there.
+    // Settings named `readOnly.*` produce no events, because they change constantly while another cluster's data is
+    // being copied into this one.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE || name === REPLACED_NODES_ENTRY) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup finished');

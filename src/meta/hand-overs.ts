@@ -1,14 +1,17 @@
 /**
- * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-hand-over.md). Each raises
- * the map version, so that every node learns of it.
+ * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-hand-over.md). To place
+ * keys is to keep all keys of a prefix or database in one shard. Each command raises the map version, so that every
+ * node learns of it. The routing version is the map version at which a key last changed its shard or slot.
  *
  *   beginHandOver:  u8 kind | string16 note | u64 routing version | wanted (plans.ts)
  *   handOverStep:   u32 plan | u8 step | u64 epoch | string16 note
  *   place:          u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
  *   retire:         u32 shard
  *
- * A step includes the epoch that the coordinator saw, and is rejected in any other epoch. An attempt therefore commits
- * only if no later attempt has started and nobody has aborted it.
+ * A hand-over transfers keys between shards, and may take several attempts. Its epoch is raised whenever an attempt
+ * starts, commits or is aborted. The coordinator (the meta group's leader) includes the epoch that it saw in each step,
+ * and the step is rejected if the epoch has changed. An attempt therefore commits only if no later attempt has started
+ * and nobody has aborted it.
  */
 import {
   areSameSlots,

@@ -1,11 +1,12 @@
 /**
- * Holds, which restores use to block hand-overs (docs/decisions/0115-changing-shards.md). Each hold is stored as an
- * entry among the settings:
+ * A hold blocks hand-overs, which are transfers of keys between shards. A restore from a backup takes a hold while it
+ * runs (docs/decisions/0115-changing-shards.md). Each hold is stored as an entry among the settings:
  *
  *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *
- * A hold is in effect for as long as its entry exists. Only the meta group's leader checks the time, in order to remove
- * the entry. So if a restore still finds its hold, no hand-over has started since the hold was taken.
+ * A hold is in effect for as long as its entry exists, even past its expiration time. That time only tells the meta
+ * group's leader when to remove the entry. So if a restore still finds its entry, no hand-over has started since the
+ * hold was taken.
  */
 import type { WallMs } from '../base/index.js';
 import type { MemoryState } from './settings-and-shares.js';
@@ -13,9 +14,10 @@ import type { MemoryState } from './settings-and-shares.js';
 export const HOLD_PREFIX = 'hold:';
 
 /**
- * This hold is set when the meta group is recovered. It never expires, and is removed once the shards have confirmed
- * that the map includes all their hand-overs. While the hold exists, only a hand-over's commit may give a shard a new
- * epoch (recoveries.ts).
+ * This hold is set when the meta group is recovered after losing its majority (recoveries.ts). It never expires, and is
+ * removed once the shards have confirmed that the map includes all their hand-overs. While the hold exists, a shard may
+ * get a new epoch only when a hand-over commits. A shard's epoch is the map version since which it has owned its
+ * current keys.
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';

@@ -54,7 +54,7 @@ export class MetaMachine implements StateMachine {
     if (this.current !== before) this.onChange(this.current);
   }
 
-  /** Runs one command. A malformed command changes nothing, on any replica. */
+  /** Runs one command. If it is malformed, every replica leaves its state unchanged. */
   private run(command: Uint8Array): void {
     try {
       if (command[0] === CommandKind.recordEvents) return this.recordEvents(command);

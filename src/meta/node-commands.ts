@@ -2,7 +2,7 @@
  * Commands that register, admit and forget nodes (docs/decisions/0016-coordinator.md).
  *
  *   register: instanceId | addresses | versions | profile       sent every time a node starts, new or known
- *   admit:    u32 node                                          from `joining` to `up`, or back from `draining`
+ *   admit:    u32 node                                          sets a `joining` or `draining` node to `up`
  *   forget:   u32 node | u64 boot number | string16 nonce       removes a node that is gone and holds no data,
  *                                                               unless it has restarted since
  *
@@ -129,7 +129,7 @@ function withProfile(state: MetaState, profile: NodeProfile): MetaState {
   return { ...state, profiles, mapVersion: state.mapVersion + 1 };
 }
 
-/** Admits a node. If it is `draining`, its plans are aborted. */
+/** Sets a node to `up`, and aborts any unfinished plan to drain or remove it. */
 export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const id = r.u32();
   const node = state.nodes.find((known) => known.id === id);

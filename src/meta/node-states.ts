@@ -56,8 +56,8 @@ export function withNodeState(state: MetaState, node: NodeId, to: MetaNode['stat
 }
 
 /**
- * Why the node can't leave, or null if it can. Nodes that are down count as present, because the log doesn't record
- * that they are down.
+ * Why the node can't leave, or null if it can. Enough nodes must remain for each shard's replicas. A node that is down
+ * still counts, because the log doesn't record which nodes are down.
  */
 export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
@@ -86,7 +86,7 @@ export function replicasRefusal(state: MetaState, settings: MetaState['settings'
   return `${wanted} replicas of each shard need ${wanted} nodes, but only ${count(nodes, 'is', 'are')} up; start more nodes first`;
 }
 
-/** The distinct machines of these nodes. One server's processes count as one machine. */
+/** The distinct machines of these nodes. The nodes that a server starts with `--processes` count as one machine. */
 function machinesOf(
   { nodes, profiles }: MetaState,
   isWanted: (node: MetaNode) => boolean,
@@ -118,7 +118,7 @@ export function noSuchNode(state: MetaState, id: NodeId): string {
 // can be raised. Both are decided when a command is applied, from the state in the log, so it doesn't matter whether a
 // raise or a node's registration comes first.
 
-/** Reads the operand of `raise`: u32 to. */
+/** Reads the operand of the `raise` command, which is the new cluster version as a u32. */
 export function readRaise(r: ByteReader): number {
   const to = r.u32();
   if (r.remaining > 0 || to === 0) throw new RangeError('malformed raise');

@@ -15,7 +15,7 @@ import type { MetaShard, MetaState } from './state.js';
 
 export type HandOverPlan = Plan & { readonly handOver: HandOver };
 
-/** The unfinished hand-over, if any. There is at most one. */
+/** The unfinished hand-over (a transfer of keys between shards), if any. There is at most one. */
 export function openHandOver({ plans }: Pick<MetaState, 'plans'>): HandOverPlan | undefined {
   return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanFinished(plan));
 }
@@ -48,7 +48,10 @@ export function isRetired(state: MetaState, group: GroupId): boolean {
   return group > 0 && group < (state.nextShardId ?? 0) && shardWithId(state, group) === undefined;
 }
 
-/** Whether the shard gives up or receives keys. A placement change involves every shard that has slots. */
+/**
+ * Whether the shard gives up or receives keys. A placement is a rule that keeps all keys of a prefix or database in one
+ * shard, so changing one involves every shard that has slots.
+ */
 export function takesPart({ source, target, placements }: HandOver, shard: MetaShard): boolean {
   return placements === null ? shard.id === source || shard.id === target : hasSlots(shard);
 }

@@ -308,7 +308,7 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
       return refused(state, 'REFUSED', `node ${plan.node} still has a replica of group ${group}`);
     after = withNodeState(state, plan.node, 'removed');
   }
-  // Nodes receive plans with the map, and must learn that a hand-over has finished.
+  // Nodes receive plans along with the shard map, so raise the map's version to tell them that the hand-over is over.
   if (plan.handOver !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
   const ended: Plan = { ...plan, state: isAborted ? 'aborted' : 'done', endedMs: nowMs };
   return { state: forgetOldest(withPlan(after, ended)), nodeId: 0, planId: plan.id };

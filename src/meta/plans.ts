@@ -58,8 +58,8 @@ export const MOVE_PHASES = [
 export type MovePhase = (typeof MOVE_PHASES)[number];
 
 /**
- * The phases that may follow each phase. A move returns to `adding` if its replica ids were used for something else in
- * the meantime, or if the new replica was lost.
+ * The phases that may follow each phase. A move enters `adding` again, with new replica ids, if other replicas took
+ * the ids that the move had chosen, or if the new replica was lost.
  *
  * A move in `switching` returns to `adding` or goes to `aborting` if a node is lost or the plan is aborted, but only
  * while the group's voters are still unchanged.
@@ -137,7 +137,10 @@ export interface HandOver extends WantedHandOver {
   readonly phase: HandOverPhase;
   /** The log time at which the hand-over entered this phase. */
   readonly sinceMs: WallMs;
-  /** The epoch of the participating shards. 0 before the first attempt. */
+  /**
+   * The epoch of the participating shards: a map version that is raised when an attempt starts, commits or is aborted.
+   * 0 before the first attempt.
+   */
   readonly epoch: MapVersion;
   readonly attempts: number;
   readonly isCommitted: boolean;

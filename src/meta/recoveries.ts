@@ -1,15 +1,18 @@
 /**
  * The meta group's part in a recovery, in which a shard that has lost its majority continues from one replica
- * (docs/decisions/0018-lost-majority.md). The coordinator checks which nodes are alive. A recovery is a plan with one
- * move, which drops all current replicas and adds the successor: the surviving replica under a new id.
+ * (docs/decisions/0018-lost-majority.md). Checking which nodes are alive is left to the coordinator (the meta group's
+ * leader). A recovery is a plan with one move, which drops all current replicas and adds the successor: the surviving
+ * replica under a new id.
  *
  *   - recovered: members | cluster state
  *     The meta group itself was recovered from one replica. The operands are its new members and that node's
  *     newest cluster state.
  *   - adoptShards: cluster state
- *     A map from before that recovery, with hand-overs that the recovered map is missing.
+ *     Restores hand-overs (transfers of keys between shards) that the recovered state is missing. The operand is a
+ *     cluster state from before that recovery, which has them.
  *   - confirmOwnership: u64 highest epoch
- *     Confirms that no shard with slots is ahead of the map. The highest shard epoch identifies that map.
+ *     Confirms that no shard with slots has applied a hand-over that the shard map is missing. Hand-overs raise the
+ *     epochs of their shards, so the highest epoch identifies the map that the shards were compared with.
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
  * of the meta group's configuration version. If two nodes were recovered independently, the higher number wins
@@ -97,7 +100,10 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
 
 // ---- hand-overs missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
 
-/** Adds the recovery hold and removes all other holds. The restores that took those holds then fail. */
+/**
+ * A hold blocks hand-overs (holds.ts). This adds the recovery hold and removes all other holds. Those were taken by
+ * running restores, which then fail.
+ */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
   return [...others, { name: RECOVERY_HOLD, value: 'on' }].sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -4,7 +4,8 @@
  *
  *   nodes:replaced = ID,ID,…
  *
- * The addresses alone aren't enough, because two members that restart may swap addresses without losing any data.
+ * A shared address alone doesn't prove that a node was replaced: two members that restart may swap addresses without
+ * losing any data.
  */
 import { isInMemory, type NodeId } from '../base/index.js';
 import { SETTINGS_MAX } from './settings-and-shares.js';

@@ -1,6 +1,6 @@
 /**
- * Cluster settings, and each shard's share of the nodes' memory. Changing either increases the map version, which
- * causes the state to be sent to every node.
+ * Cluster settings, and each shard's share of the nodes' memory. Changing either increases the shard map's version,
+ * so the new cluster state is sent to every node.
  *
  *   settings: u32 count | (name | value)…, names ascending
  *   shares:   u32 count | (u32 group | u64 version | u64 bytesMax | u64 itemsMax)…, groups ascending
@@ -27,7 +27,10 @@ export interface MemoryShare {
 
 export type NewShare = Omit<MemoryShare, 'version'>;
 
-/** An internal entry among the settings. While it is set, preferred leaders are chosen by load rather than by count. */
+/**
+ * An internal entry among the settings. While it is set, preferred leaders are chosen to balance the nodes' load rather
+ * than the number of shards that each node leads.
+ */
 export const LEADERS_BY_LOAD_ENTRY = 'balance:leaders';
 
 /** These limits keep commands from growing the state without bound. */
@@ -58,7 +61,7 @@ export function encodeMemory(w: ByteWriter, { settings, shares }: MemoryState): 
 
 export function decodeMemory(r: ByteReader): MemoryState {
   const settings: ClusterSetting[] = [];
-  // Allow one extra setting, because a recovery adds its hold even if the list is full.
+  // Allow one extra setting, because recovering the meta group adds `RECOVERY_HOLD` (holds.ts) even to a full list.
   for (let left = countOf(r, SETTINGS_MAX + 1); left > 0; left--) {
     settings.push({ name: r.string16(), value: r.string16() });
   }

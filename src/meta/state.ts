@@ -1,6 +1,6 @@
 /**
- * The meta group's state: the cluster, its nodes and its shards. It is the source of truth for all of them, except that
- * a group's own configuration is authoritative for its members.
+ * The meta group's state: the cluster, its nodes and its shards. It is the source of truth for all of them, with one
+ * exception: a group's own Raft configuration decides which replicas belong to that group.
  *
  * Encoding:
  *
@@ -69,7 +69,7 @@ export interface GroupMembers {
   readonly replicas: readonly MetaReplica[];
 }
 
-/** A shard has `NO_SLOTS` while it is the target of a split, and from its merge until it is retired. */
+/** A shard has `NO_SLOTS` while it is the target of a split, and after it has been merged into another shard. */
 export interface MetaShard extends GroupMembers, SlotRange {
   readonly id: GroupId;
   /** The cluster version at which the shard's log started. Never changes. */
@@ -83,7 +83,7 @@ export interface MetaShard extends GroupMembers, SlotRange {
   readonly initialSlots?: SlotRange;
   /** When the shard handed over its last slots. */
   readonly mergedAtMs?: WallMs;
-  /** The balancer created this shard and may merge it away. All other shards are the operator's choice. */
+  /** The balancer created this shard and may merge it into another. Only an operator can remove other shards. */
   readonly isAutomatic?: boolean;
 }
 
@@ -105,13 +105,13 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly users?: StoredUsers;
   /** Absent until the first request is skipped. */
   readonly skipped?: readonly SkippedRequest[];
-  /** May be absent if no keys are placed. */
+  /** The prefixes and databases whose keys are kept together in one shard. May be absent if there are none. */
   readonly placements?: KeyPlacements;
   /** The map version at which a key last changed its shard or slot. Absent if that has never happened. */
   readonly routingVersion?: MapVersion;
   /**
-   * How many times the routing has changed, in total and because of placements. SCAN cursors use these counts because
-   * they have no space for a map version.
+   * `routingChanges` counts the changes that moved keys to another shard or slot. `placementChanges` counts those that
+   * were caused by a placement. SCAN cursors use these counts because they have no space for a map version.
    */
   readonly routingChanges?: number;
   readonly placementChanges?: number;
@@ -393,7 +393,7 @@ export function decodeProfile(r: ByteReader): StartProfile {
 //   in the state:  u64 version | u32 length | table
 //   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table
 
-/** The size is limited because the table is part of every state that nodes store and send. */
+/** The size is limited because the table is included whenever a node stores or sends the meta state. */
 export const USER_TABLE_BYTES_MAX = 256 * 1024;
 
 export interface StoredUsers {
@@ -424,7 +424,7 @@ export function decodeUsers(r: ByteReader): StoredUsers {
 //   in the state  u32 count | request…
 //   skipRequest   u8 25 | u64 map version | request
 
-/** The length is limited because the list is part of every state that nodes store and send. */
+/** The length is limited because the list is included whenever a node stores or sends the meta state. */
 export const SKIPPED_REQUESTS_MAX = 1024;
 
 export interface SkippedRequest {

@@ -104,13 +104,16 @@ export interface ReplicaStatus {
   readonly hash: string;
   readonly suspect: string | null;
   /**
-   * For cross-shard transactions: the number of parts that are prepared in this shard, and the number of its commit
-   * records. Absent if the replica has never been in such a transaction.
+   * The number of cross-shard transactions that are prepared in this shard, and the number of commit records that the
+   * shard stores. Absent if the replica has never been in such a transaction.
    */
   readonly transactions?: { readonly prepared: number; readonly commits: number } | undefined;
   /** Why the replica halted. Absent unless its state machine threw while applying an entry. */
   readonly halt?: HaltReport | undefined;
-  /** The boot ids of the power losses after which the replica resumed (replicas/power-loss.ts). */
+  /**
+   * The power losses after which the replica resumed. Each is identified by the OS boot id of the machine's next start
+   * (replicas/power-loss.ts).
+   */
   readonly resumedAfter?: readonly string[];
   /** Snapshots that this leader is sending to followers, with their progress. */
   readonly snapshotsOut: readonly StreamStatus[];
@@ -121,8 +124,8 @@ export interface ReplicaStatus {
   /** Whether the group is quiesced because it is idle. */
   readonly quiesced: boolean;
   /**
-   * The slots that the shard owns according to its log, and the epoch since which it has owned them. Absent for the
-   * meta group.
+   * The slots that the shard owns according to its log, and the map version (`epoch`) at which that ownership took
+   * effect. Absent for the meta group.
    */
   readonly ownership?: Pick<Ownership, 'epoch' | 'firstSlot' | 'lastSlot'> | undefined;
   /** The cluster version that the replica has applied from its log. */
@@ -146,7 +149,9 @@ export interface NodeStatus {
   readonly catchingUp?: readonly GroupId[];
   readonly isStopping?: boolean;
   readonly replicas: readonly ReplicaStatus[];
-  /** The number of unfinished plans, or null if this node isn't the coordinator. */
+  /**
+   * The number of unfinished plans (cluster changes, such as draining a node). Null if this node isn't the coordinator.
+   */
   readonly openPlans: number | null;
   readonly snapshotsInstalled: number;
   readonly checkpointsWritten: number;
@@ -175,7 +180,7 @@ export interface CreateNodeOptions {
    * the node and start a new one on empty storage. Without this callback, the node exits with a fatal error.
    */
   readonly onClusterLost?: (why: string) => void;
-  /** The node removes itself from its cluster, and then exits with the reason `removed`. */
+  /** If true, the node removes itself from its cluster, and then exits with the reason `removed`. */
   readonly isLeaving?: boolean;
   /** For tests: these fields replace parts of the node, or make it support the cluster versions of another build. */
   readonly createRaft?: typeof createRaft;

@@ -135,8 +135,8 @@ export interface ClusterNodeOptions {
   /** Whether a file of this size fits on the disk without using the reserved space. */
   readonly hasRoomFor: (bytes: number) => boolean;
   /**
-   * Called when the meta group rejects this run of the node. `wasMember` means that the node was removed while it was
-   * running.
+   * Called when the meta group refuses to accept this process as a member. `wasMember` means that the node was removed
+   * while it was running.
    */
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
   /** See `CreateNodeOptions`. */
@@ -157,7 +157,7 @@ export class ClusterNode {
   readonly monitor: Monitor;
   readonly debug: DebugService;
   readonly shutdown: GracefulShutdown;
-  /** Serves gRPC clients. The listener belongs to create-node.ts. */
+  /** Serves gRPC clients. The gRPC listener is managed in create-node.ts. */
   readonly cache: CacheServer;
   readonly firstElections: FirstElections;
   readonly powerLoss: PowerLoss;
@@ -627,7 +627,7 @@ export class ClusterNode {
       waitQueues,
       bus,
       streams,
-      // These three publish leader changes. In this order, clients are notified before other nodes.
+      // These three publish leader changes. Keep their order, so that clients are notified before other nodes are.
       this.served,
       this.directory,
       this.gossip,

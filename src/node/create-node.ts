@@ -93,8 +93,8 @@ class QuorateNode implements Node {
   /** The addresses where the node will serve Redis clients once it is a member. */
   private readonly reservation: PortReservation;
   /**
-   * Calls that arrived while the data directory was being opened. They wait until the node knows its cluster, because
-   * otherwise a member would reply that it has none.
+   * Calls that arrived while the data directory was being opened. They wait until the node has loaded its membership.
+   * Otherwise, a member would wrongly reply that it belongs to no cluster.
    */
   private earlyCalls: (() => void)[] = [];
   private self: Instance | null = null;
@@ -194,7 +194,10 @@ class QuorateNode implements Node {
     return rejoinIfRemoved && !single && join.length > 0 && this.options.isLeaving !== true;
   }
 
-  /** Resets a removed node's log, and opens it again, so that the rest of the start sees only the new identity. */
+  /**
+   * Clears a removed node's log and gives the node a new identity. Then reopens the log, so that the rest of startup
+   * never sees the old identity.
+   */
   private startOver(store: LogStore, done: (error: Error | null) => void): void {
     this.ports.logger.warn("this data directory's node was removed; deleting its data to join as a new node");
     resetIdentity(store, toHex(this.ports.entropy.bytes(8)));
@@ -213,7 +216,7 @@ class QuorateNode implements Node {
 
   /**
    * Can be called at any point during startup, and more than once. Each caller is notified when the node has stopped.
-   * If this interrupts `start`, its callback is never called.
+   * If `start` is interrupted, the callback passed to `start` is never called.
    */
   stop(done: () => void): void {
     if (this.stopWaiters === null) return done();
@@ -345,7 +348,8 @@ class QuorateNode implements Node {
     const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
-    // The boot number may have been lost too, so use the wall clock time, which is higher than any real boot count.
+    // The lost part of the log may have held the latest boot number. The wall clock time is higher than any real boot
+    // count, so use that.
     if (store.hasLostBatches)
       this.bootNumber = Math.max(this.bootNumber, Math.floor(this.ports.clock.wallMs()));
     store.putNodeValue(VALUE_INSTANCE, encodeText(instanceId));
@@ -463,15 +467,17 @@ class QuorateNode implements Node {
    * Makes this node a member. The membership and the node's first replicas are stored in one batch, so that a member
    * always has its replicas.
    *
-   * The node sends nothing as a member until the log's watermark (the number of the last durable batch) covers that
-   * batch. If the batch is lost after that, the next start detects the loss.
+   * The log keeps a watermark on disk: the number of its last durable batch. The node sends nothing as a member until
+   * the watermark includes the membership's batch. If that batch is lost later, the watermark reveals the loss at the
+   * next start.
    */
   private become({ clusterId, nodeId, state }: Membership, then: () => void): void {
     const store = this.store;
     if (store === null || this.stopped) return;
     this.uninitializedNode?.end();
     this.warnOfFormerNode(nodeId, state);
-    // A node that lost its membership record may still have records of its replicas. All of these replicas are suspect.
+    // A node that lost its membership record may still have records of its replicas. They are all suspect: they may
+    // have lost data, so they never vote.
     const groups = [...store.recovered.groups, ...createFirstReplicas(nodeId, state, store)];
     store.putNodeValue(VALUE_MEMBER, encodeMembership({ clusterId, nodeId, state }));
     const start = (): void => {
@@ -564,7 +570,7 @@ class QuorateNode implements Node {
   }
 
   /**
-   * Called when the meta group rejects this boot. A permanent rejection is stored first (node-identity.ts explains
+   * Called when the meta group rejects this node. A permanent rejection is stored first (node-identity.ts explains
    * why).
    */
   private onRefused(refusal: QuorateError, wasMember: boolean): void {
@@ -591,7 +597,10 @@ class QuorateNode implements Node {
     }
   }
 
-  /** If the disk is full, deletes the ballast file first, because the next start needs space to truncate the log. */
+  /**
+   * Reports a fatal error. If the disk is full, first deletes the ballast, a file that only reserves disk space. The
+   * next start needs that space to truncate the log.
+   */
   private readonly fatal: Fatal = (reason, message, cause) => {
     const { directory, ports } = this;
     this.clusterNode?.host.halt();

@@ -40,8 +40,8 @@ const QUORUM_CHECK_MS = 250;
 const LATER_STEPS_MS = 5000;
 
 /**
- * How long to wait for shards to settle this node's pop commands, which includes putting back elements that were popped
- * but never reached a client.
+ * How long to wait for shards to record whether the elements that this node popped reached a client. Elements that
+ * didn't are put back.
  */
 const POPS_MS_MAX = 2000;
 
@@ -95,7 +95,7 @@ export class GracefulShutdown {
     this.waitsForQuorum = deps.waitForQuorum;
   }
 
-  /** Called when the cluster is lost. There is then no quorum left to protect. */
+  /** Called when an in-memory cluster has permanently lost a group's quorum. There is then nothing left to protect. */
   skipQuorumWait(): void {
     this.waitsForQuorum = false;
   }

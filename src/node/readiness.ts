@@ -2,7 +2,7 @@
  * Decides whether clients should be sent to this node, and if not, explains why
  * (docs/decisions/0031-ready-to-serve.md). Health checks call this several times a second.
  *
- * A starting node becomes ready once every shard has a leader and the node counts toward its quorums again (`CatchUp`).
+ * A starting node becomes ready once every shard has a leader and the node's replicas have caught up (`CatchUp`).
  * Shards that have lost their quorum are ignored. The node then stays ready as long as most shards have a leader.
  *
  * This also decides whether the node is alive. Only problems that a restart could fix count against liveness, so losing
@@ -162,8 +162,8 @@ export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */
   private readonly targets = new Map<GroupId, LogIndex>();
   /**
-   * Groups in which this node has been a voter at some point since it started. They stay in the set, because a corrupt
-   * voter is rebuilt as a learner first.
+   * Groups in which this node has been a voter at some point since it started. Groups stay in this set, because a
+   * corrupt voter is first rebuilt as a learner, and readiness must still wait for it.
    */
   private readonly voting = new Set<GroupId>();
   private isAsking = false;

@@ -1,7 +1,7 @@
 /**
  * Connects operations to their cluster. Every operation is a function `(admin, options, onProgress) -> result` that
- * takes an `AdminClient`, whose ports come from the command line or from a node's HTTP API
- * (docs/decisions/0089-operations.md).
+ * takes an `AdminClient`. The client does its I/O through `AdminPorts`, which either the CLI or a node's HTTP API
+ * implements (docs/decisions/0089-operations.md).
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
@@ -14,8 +14,8 @@ import type {
 } from '../ports/index.js';
 
 /**
- * Default timeouts. For backups and restores, this is how long to retry without progress. For copies, it limits one
- * call and is longer than an election.
+ * Default timeouts. For backups and restores, this is how long to retry without progress. For operations that copy
+ * keys, such as import and export, it limits one call and is long enough for a leader election.
  */
 export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } as const;
 /** How many nodes are queried concurrently. */
@@ -54,12 +54,13 @@ export interface AdminPorts {
   monoMs(): number;
   sleep(ms: number): Promise<void>;
   /**
-   * Called before a step that is hard to undo, and rejects to prevent it. If this port is absent, the step goes ahead.
+   * Asks for confirmation before a step that is hard to undo. If the promise rejects, the step doesn't run. If this
+   * port is absent, the step goes ahead.
    */
   confirm?(what: string): Promise<void>;
   /**
-   * Calls the listener if the caller cancels, until the returned function is called. If this port is absent, there is
-   * no cancellation.
+   * Registers a listener that runs if the user cancels the operation. Returns a function that removes the listener. If
+   * this port is absent, there is no cancellation.
    */
   onInterrupt?(listener: () => void): () => void;
 }

@@ -43,7 +43,7 @@ export async function examineCluster(sources: FactSources): Promise<Examination>
 
 /**
  * Returns sources that query each node at its own address. Without `metricsPageOf`, the metrics come from the node's
- * report.
+ * `nodeReport` call.
  */
 export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['metricsPageOf']): FactSources {
   const fromReport = ({ id, grpc }: Member): Promise<string | null> =>

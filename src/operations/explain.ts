@@ -1,7 +1,7 @@
 /**
  * Explains where a key is stored and what it contains, or why it is missing. The SDK reads the key itself. Control
- * calls add the nodes, the rules and the clients that sent deletes. If a call fails because of a missing permission or
- * node, `notes` explains that.
+ * calls then look up the cluster's nodes, the prefix rules, and the clients that may have deleted the key. If a call
+ * fails because the user lacks a permission or a node is unreachable, `notes` says so.
  */
 import { QuorateError } from '../base/errors/index.js';
 import type { NodeId } from '../base/index.js';
@@ -49,8 +49,8 @@ export interface Placement {
 export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
   readonly compressed: boolean;
   /**
-   * If a tag's state is `hard`, the tag has invalidated the entry, and `gone` explains what happened to the tag's
-   * marker key.
+   * The SDK stores each tag as a key, called its marker, and invalidates the tag by deleting or changing that key. If a
+   * tag's state is `hard`, the tag has invalidated the entry, and `gone` explains what happened to the marker.
    */
   readonly tags: readonly { name: string; state: 'valid' | 'soft' | 'hard'; gone: Gone | null }[];
 }
@@ -82,7 +82,7 @@ interface Place {
 
 export interface ExplainOptions {
   readonly key: Uint8Array;
-  /** If false, a namespace entry is treated as plain bytes, so its tags aren't read. */
+  /** If false, a value that was written through an SDK namespace is treated as plain bytes, so its tags aren't read. */
   readonly withEntry?: boolean;
   /** The cluster's nodes, if the caller knows them. */
   readonly nodes?: readonly Node[];

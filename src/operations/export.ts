@@ -13,7 +13,7 @@ import { reporting, type OnProgress, type Status } from './progress.js';
 export interface ExportOptions {
   readonly prefix?: string;
   readonly database?: number;
-  /** Consumes the export. The signal fires after an interrupt. */
+  /** Consumes the export. The signal fires if the user cancels, for example with Ctrl-C. */
   write(chunks: AsyncIterable<Buffer>, signal: AbortSignal): Promise<void>;
 }
 

@@ -201,8 +201,8 @@ class Following {
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
-        // READ_ONLY means that the writer token is no longer valid. It isn't reported here, because the next attempt
-        // finds out why.
+        // The writer token lets this process write to the read-only cluster. READ_ONLY means that the token is no
+        // longer valid. The error isn't reported here, because the next attempt finds out why.
         const isUpdate = error.message !== lastFailure || this.mirror.applied !== null;
         if (error.code !== 'READ_ONLY' && isUpdate) note(`${error.message}; retrying`);
         lastFailure = error.message;
@@ -230,8 +230,8 @@ class Following {
   }
 
   /**
-   * Only this process knows what was skipped, so an incomplete copy saves no position. A restart then finds the skipped
-   * keys again.
+   * Saves no position if there are skipped keys or warnings, because only this process knows about them. A restart then
+   * copies everything again, and rediscovers them.
    */
   private storePosition(token: number, position: unknown): void {
     this.deps.stateFile.store(token, this.deps.tally.isComplete ? position : null);
@@ -288,7 +288,10 @@ class Following {
     }
   }
 
-  /** Stores the problems first, so that the cluster never shows a progress time without its problems. */
+  /**
+   * Stores the problems (skipped keys and warnings) before the time up to which the source has been copied. Otherwise,
+   * the cluster could briefly show an incomplete copy as complete.
+   */
   private async reportToCluster(completeAtMs: number | null): Promise<void> {
     const { admin, claim, tally } = this.deps;
     await claim.verify();

@@ -40,8 +40,8 @@ export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): We
 }
 
 /**
- * `silent` lists the nodes that the caller can't reach. The coordinator takes a few seconds to notice that they are
- * down.
+ * `silent` lists the nodes that the caller can't reach. They count as down even if the response lists them as alive,
+ * because the coordinator takes a few seconds to notice a failure.
  */
 export function outageOfCluster(
   { nodes, shards }: ClusterResponse,
@@ -111,7 +111,7 @@ export function describeRestore({
   return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
 }
 
-/** The target that the cluster records for a backup that was downloaded. */
+/** A backup downloaded over HTTP has no storage location, so the cluster records this route as its `target`. */
 export const DOWNLOADED = 'POST /v1/admin/backup';
 
 /** The command that resumes a restore. */

@@ -169,8 +169,9 @@ export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>):
 }
 
 /**
- * Reads the next entries while the previous ones are being written. Existing keys are deleted only once the input has
- * produced a key or ended properly, so a pipe from a failed command deletes nothing.
+ * Reads the next entries while the previous ones are being written. Unless the import is a merge, the cluster's
+ * existing keys are deleted first. That waits until the input has produced a key or ended properly, so a pipe from a
+ * failed command deletes nothing.
  */
 async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,

@@ -39,7 +39,7 @@ export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): Rul
   );
 }
 
-/** A rule's usage across the cluster. Ignores nodes that still have different options for its prefix. */
+/** A rule's usage across the cluster. Ignores reports from nodes that still have an older version of the rule. */
 export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
   const isSame = (other: PrefixRule): boolean =>
     other.pattern === rule.pattern && describeRule(other) === describeRule(rule);
@@ -86,7 +86,10 @@ export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Mem
   });
 }
 
-/** Rejects if the request is invalid or access is denied, because all nodes would return the same error. */
+/**
+ * Calls `ask` for all members at once, and returns each one's answer or error message. If the request is invalid or
+ * access is denied, the whole call rejects instead, because all nodes would return the same error.
+ */
 export function askEach<T>(
   members: readonly Member[],
   ask: (member: Member) => Promise<T>,

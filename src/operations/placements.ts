@@ -4,7 +4,10 @@ import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
 import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
 
-/** Transient errors. Two applications may place their keys at the same time, or right after the cluster has started. */
+/**
+ * Errors that are retried. They can occur when two applications place their keys at the same time, or right after the
+ * cluster has started.
+ */
 const TRANSIENT_CODES: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
 const RETRY_MS_MAX = 15_000;
 const PAUSE_MS = 200;
@@ -23,7 +26,7 @@ async function callWithRetries(admin: AdminClient, request: PlaceRequest): Promi
   }
 }
 
-/** Makes the call, and adds a next step to any error. */
+/** Sends a `place` request. An OUTCOME_UNKNOWN or OVERLOADED error gets a hint to run the command again. */
 export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   try {
     return await callWithRetries(admin, request);

@@ -50,7 +50,10 @@ export function sentShare(plan: PlanInfo): number {
   return moves.reduce((total, move) => total + sentPart(move), 0) / moves.length;
 }
 
-/** The total is only an estimate, so the fraction reaches 1 only at the commit. */
+/**
+ * The progress of a hand-over, which transfers keys between shards. `totalBytes` is an estimate, so the fraction stays
+ * below 1 until the hand-over is committed.
+ */
 function copiedShare({ isCommitted, sentBytes, totalBytes }: HandOverInfo): number {
   if (isCommitted) return 1;
   return totalBytes === 0 ? 0 : Math.min(0.99, sentBytes / totalBytes);

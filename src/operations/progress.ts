@@ -5,11 +5,14 @@ import { bytesText, count, durationText, keysText, rateText } from './text.js';
 /** Rate limits for backups and restores, in bytes per second. */
 export const RATE_MIN = 1024;
 export const BACKUP_RATE = 32 * 1024 * 1024;
-/** An archive's default times between cuts and between full backups. */
+/**
+ * An archive's default times between cuts and between full backups. A cut is a consistent point across all shards, to
+ * which the cluster can be restored.
+ */
 export const ARCHIVE_DEFAULTS_MS = { interval: 10_000, every: 6 * 3_600_000 } as const;
 /** By default, a cut pauses writes for less than this, even if the node that is taking it crashes. */
 export const CUT_PAUSE_MS = 200;
-/** After a pause, work may exceed its rate limit for this long. */
+/** Work that has been idle may catch up on this much unused time, and so briefly exceed its rate limit. */
 const BURST_MS = 100;
 const REPORT_MS = 500;
 const YIELD_MS = 10;
@@ -75,8 +78,8 @@ export function notesTo(onProgress: OnProgress): (text: string) => void {
 }
 
 /**
- * Reports the status periodically until the work is done. Returns false after an interrupt, which also fires the
- * signal.
+ * Reports the status periodically until the work is done. Returns false after an interrupt such as Ctrl-C, which also
+ * aborts the signal passed to `work`.
  */
 export async function reporting(
   ports: AdminPorts,

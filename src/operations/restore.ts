@@ -53,7 +53,8 @@ const RECORD_MS = 1000;
 const CLOCK_MARGIN_MS = 60_000;
 
 /**
- * This many extra key versions are skipped, because the old cluster may have kept accepting writes after its last cut.
+ * After a full restore, key versions start this far above the highest version in any backup at the target. The old
+ * cluster may have issued more versions since, and those shouldn't be reused.
  */
 const VERSION_MARGIN = 1_000_000_000;
 
@@ -119,7 +120,7 @@ interface Job {
   readonly former: RestoreState | null;
   readonly settings: SettingsPlan;
   readonly users: Uint8Array;
-  /** Placements are treated as settings. */
+  /** Each placement keeps a prefix or database in one shard. They are restored only when the settings are. */
   readonly placements: MetaBackup['placements'];
 }
 
@@ -203,7 +204,8 @@ export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
 function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
   const former = cluster.restore ?? null;
   if (former === null) return null;
-  // With --at, `options.backup` only selects the cluster, so it needn't match the unfinished restore's backup.
+  // With --at, `options.backup` only says which cluster's backups to search, so it needn't match the unfinished
+  // restore's backup.
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
   throw new QuorateError('REFUSED', describeRestore(former), { next: resumeAdvice(former) });
@@ -294,7 +296,8 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  // Restore placements before hand-overs are put on hold, because adding a placement is itself a hand-over.
+  // The restore puts hand-overs (transfers of keys between shards) on hold. Adding a placement is itself a hand-over,
+  // so placements must be restored first.
   if (job.former === null) await restorePlacements(job);
   return HandOverHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
 }
@@ -441,7 +444,7 @@ async function checkCount(
   const keys = await countKeys(calls, id);
   // A rule can give keys a TTL or shorten their TTL, so with such a rule, only a weaker check is possible.
   if (await hasTtlRule(calls)) return demand(persistentKeys, keys, 'without a TTL');
-  // Count the keys without a TTL separately, so that surviving keys with a TTL can't hide their loss.
+  // Count the keys without a TTL separately. In the total, keys with a TTL could make up for missing keys without one.
   await demand(persistentKeys, await countKeys(calls, id, 'count_persistent'), 'without a TTL');
   const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
   await demand(persistentKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
@@ -555,7 +558,7 @@ export interface SettingsPlan {
   readonly leftOut: Settings;
 }
 
-/** Settings that the new cluster has already changed are kept. */
+/** Chooses the settings to restore. A setting that was already changed in the new cluster keeps its value. */
 async function planSettings(calls: ClusterCalls, settings: Settings): Promise<SettingsPlan> {
   if (settings.length === 0) return { restored: [], leftOut: [] };
   const rows = [...(await listSettings(calls, '')), ...(await listSettings(calls, RULE_SETTING))];
@@ -568,7 +571,10 @@ async function planSettings(calls: ClusterCalls, settings: Settings): Promise<Se
   return { restored: settings.filter(isRestored), leftOut: settings.filter((each) => !isRestored(each)) };
 }
 
-/** The rules with a cold tier. They are restored before the keys, which might not otherwise fit in memory. */
+/**
+ * Returns the key prefix rules that let values move to disk (the cold tier). These rules are restored first, because
+ * without them the keys might not fit in memory.
+ */
 function tierRules(settings: Settings): Settings {
   return settings.filter(({ name, value }) => name.startsWith(RULE_SETTING) && value.includes('max-disk='));
 }

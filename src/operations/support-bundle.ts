@@ -1,4 +1,7 @@
-/** Collects a support bundle: everything that is needed to troubleshoot a cluster remotely, and no values or secrets. */
+/**
+ * Collects a support bundle: everything that is needed to troubleshoot a cluster remotely. It contains no cached values
+ * and no secrets.
+ */
 import { QuorateError, VERSION } from '../base/index.js';
 import { orFailure, type AdminClient } from './cluster.js';
 import { examineCluster, factSourcesOf } from './doctor.js';

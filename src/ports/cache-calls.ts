@@ -32,8 +32,8 @@ export interface CacheFailure {
 export interface MessageStream {
   readonly remoteAddress: string;
   /**
-   * Present if all of the stream's operations belong to one request, as in the HTTP API. It is that request's span, or
-   * null if the request isn't traced.
+   * The request's tracing span, or null if the request isn't traced. Present only if all of the stream's operations
+   * belong to one request, as in the HTTP API.
    */
   readonly span?: Span | null;
   /** The correlation id of the request that `span` describes. */

@@ -6,8 +6,8 @@ export interface Clock {
   monoMs(): MonoMs;
   /**
    * The time that a test has skipped on all nodes at once (`quorate/testing`). Absent outside such tests. `wallMs`
-   * includes it, so items and sessions age accordingly. `monoMs` doesn't, so no node appears to have timed out. It
-   * doesn't count as a wall clock jump.
+   * includes it, so items and sessions age accordingly. `monoMs` doesn't, so no node appears to have timed out. Skipped
+   * time doesn't count as a wall clock jump.
    */
   readonly skippedMs?: number;
 }

@@ -25,7 +25,10 @@ export const SPLIT_PARTS_MAX = 64;
 export const CONTROL_CALLS = { ...CONTROL_SERVICE, ...MONITOR_SERVICE, cluster: ADMIN_SERVICE.getCluster };
 type Calls = typeof CONTROL_CALLS;
 
-/** The actions of the `manage` call, which create or control a plan. Each is a method of the `Admin` service. */
+/**
+ * The actions of the `manage` call, which create or control a plan. A plan is a recorded change to the cluster, such as
+ * draining a node. Each action is a method of the `Admin` service.
+ */
 export const MANAGE_CALLS = {
   admit: ADMIN_SERVICE.admitNode,
   drain: ADMIN_SERVICE.drainNode,
@@ -126,7 +129,10 @@ export interface RpcHandlers {
   readonly answerHello?: ControlHandler;
   /** Whether the connection needs to log in and hasn't done so. Such a connection is closed after a timeout. */
   readonly needsLogin: (caller: Caller) => boolean;
-  /** The status for the standard health service. Called for every check, and a few times per second for watchers. */
+  /**
+   * The status for the standard gRPC health service. Called for every `Check` call, and a few times per second for
+   * `Watch` streams.
+   */
   readonly ready: () => boolean;
   /** The health status for the service name `liveness`. */
   readonly alive: () => boolean;

@@ -21,8 +21,7 @@ export interface ProcessStats {
 
 export type ReadProcess = () => ProcessStats;
 
-// Controls a running node's log. An embedded node has neither `LogControl` nor `Diagnostics`.
-
+/** Controls a running node's log. An embedded node has neither `LogControl` nor `Diagnostics`. */
 export interface LogControl {
   /** Overrides a component's log level for `forMs`. A null level restores the node's configured level immediately. */
   setLevel(component: LogComponent, level: LogLevel | null, forMs: number): void;

@@ -97,7 +97,9 @@ export interface Files {
   ): void;
   /** Reads a whole small file. The result is null if the file doesn't exist. */
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void;
-  /** Reads an id that changes whenever the machine restarts and loses unsynced writes. It is '' if there is none. */
+  /**
+   * Reads the machine's boot id, or '' if there is none. A new id means a restart, which may have lost unsynced writes.
+   */
   readBootId(done: (bootId: string) => void): void;
   /**
    * Lists the names in a directory, sorted, without system files such as `.DS_Store`. The list is empty if the directory
@@ -131,8 +133,8 @@ export interface AuditFiles {
   append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void;
 }
 
-// Storage for the cold tier's records (docs/decisions/0059-cold-tier.md). None of it is durable. Checkpoints and logs
-// also contain the cold items, and the store is empty after every startup.
+// Storage for the cold tier, which holds items that were moved from memory to disk (docs/decisions/0059-cold-tier.md).
+// None of it is durable. Checkpoints and logs also contain the cold items, and the store is empty after every startup.
 
 /** A set of records keyed by number. All calls are synchronous, and a `get` sees every earlier `put`. */
 export interface ColdSpace {
@@ -146,7 +148,7 @@ export interface ColdSpace {
   delete(id: number): void;
   /** Deletes all records in the background. The space must not be used again. */
   drop(): void;
-  /** Reports that a record isn't the one that the caller last wrote. Throws, and the node exits. */
+  /** Call this if `get` returned something other than the record last written. Throws, and the node exits. */
   reportCorruption(what: string): never;
 }
 

@@ -7,8 +7,9 @@ import type { NodeId, VersionRange } from '../base/index.js';
  * - `forward` carries client commands and gossip.
  * - `bulk` carries checkpoints.
  *
- * On `forward` and `bulk`, frames arrive in order and at most once. If the link goes down, frames in flight are lost
- * and never resent. `raft` and `forward` may share a link, in which case they go up and down together.
+ * On `forward` and `bulk`, frames arrive in order and at most once. A link is the connection that carries a channel. If
+ * it goes down, frames in flight are lost and never resent. `raft` and `forward` may share a link, in which case they
+ * go up and down together.
  */
 export type PeerChannel = 'raft' | 'forward' | 'bulk';
 export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk'];
@@ -56,8 +57,8 @@ export interface PeerHandlers {
 
 export interface PeerNetwork {
   /**
-   * Sets the cluster versions that this build supports and the active version. Called before `start` and whenever the
-   * version is raised. Peers whose build doesn't support the active version are rejected.
+   * Sets the active cluster version, and the range of versions that this build supports. Called before `start` and
+   * whenever the version is raised. Peers whose build doesn't support the active version are rejected.
    */
   setVersions(known: VersionRange, inForce: number): void;
   /** Starts listening and accepting handshakes. `done` receives the bound address (`HOST:PORT`). */
@@ -94,7 +95,7 @@ export interface PeerNetwork {
 
 /**
  * Whether a node's cluster secret is still a proposal, or the one that the members have agreed on
- * (docs/decisions/0046-cluster-secret.md). The order determines the stages' numbers on the wire.
+ * (docs/decisions/0046-cluster-secret.md). A stage's number on the wire depends on its position in this list.
  */
 export const SECRET_STAGES = ['proposed', 'agreed'] as const;
 export type SecretStage = (typeof SECRET_STAGES)[number];

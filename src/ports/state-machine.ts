@@ -32,7 +32,8 @@ export interface SnapshotLoader {
    */
   push(chunk: Uint8Array): void;
   /**
-   * Whether the next chunk should wait because disk writes are behind. If so, `resume` is called when it can be pushed.
+   * Whether the next chunk should wait because disk writes are behind. If so, `resume` is called when the loader is
+   * ready for that chunk.
    */
   mustWait?(resume: () => void): boolean;
   /**

@@ -31,8 +31,11 @@ export interface Span {
 export interface Tracer {
   /**
    * Starts the span for a client's request. Returns null if the request isn't sampled, logged or part of a client
-   * trace. `traceParent` is the value that the client sent, or empty. If it is valid, it determines sampling. `client`
-   * is the client's address. Pass `correlationId` if the request already has one; it becomes the id of a new trace.
+   * trace.
+   *
+   * @param traceParent The value that the client sent, or empty. A valid value decides whether the request is sampled.
+   * @param client The client's address.
+   * @param correlationId Pass it if the request already has one. Without a valid `traceParent`, it is the trace's id.
    */
   beginRequest(
     protocol: 'resp' | 'grpc' | 'http',

@@ -34,10 +34,14 @@ export interface Raft {
   readonly isTransferring: boolean;
   /**
    * When the leader lease expires, on the host's monotonic clock; 0 if there is no lease. Until then no other replica
-   * can become leader, so a read at the current commit index needs no read round.
+   * can become leader, so a read at the current commit index needs no read round. A read round is an exchange in which
+   * a quorum confirms that this replica is still the leader.
    */
   readonly leaseUntilMs: MonoMs;
-  /** The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't acknowledge one. */
+  /**
+   * The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't acknowledge one. A
+   * follower sends this term with the reads that it forwards to the leader. See `isConfirmedBy`.
+   */
   readonly witnessTerm: Term;
   /** Ticks since this replica last received a message from a leader or granted a vote. */
   readonly silentTicks: number;
@@ -63,8 +67,8 @@ export interface Raft {
   /** Decodes a committed configuration entry. Returns null if it isn't newer than the active configuration. */
   targetOf(entry: Entry): Configuration | null;
   /**
-   * Activates the configuration that `targetOf` returned for the next entry to apply. Call this once the configuration
-   * record is durable, and before calling `onApplied` for the entry.
+   * Activates the configuration that `targetOf` returned for the next entry to apply. Call this after the host has
+   * durably stored that configuration, and before calling `onApplied` for the entry.
    */
   applyConfiguration(configuration: Configuration): void;
   /**
@@ -73,8 +77,8 @@ export interface Raft {
    */
   readIndex(context: number, viaLeader?: boolean): ReadResult;
   /**
-   * Sends future read rounds only to this node, as long as the voter on that node forms a quorum with this replica.
-   * Pass 0 to send rounds to all voters.
+   * Sends future read rounds only to the voter on `node`, as long as that voter responds and forms a quorum with this
+   * replica. Pass 0 to send rounds to all voters.
    */
   setNearestNode(node: NodeId): void;
   /**
@@ -103,7 +107,7 @@ export interface Raft {
   campaign(): void;
 
   /**
-   * Call this once after each tick while the host has no work for the group, so that the group eventually quiesces.
+   * Call this after every tick while the host has no work for the group, so that the group eventually quiesces.
    * `isGone` reports whether a replica's node is known to be down. The host wakes the group when that node comes back.
    */
   quiesce(isGone: (id: ReplicaId) => boolean): void;

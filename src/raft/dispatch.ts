@@ -36,7 +36,7 @@ function ignore(): void {
   // The message is stale or doesn't apply to this role.
 }
 
-/** Handlers for messages from a leader. A candidate that receives such a message first becomes a follower. */
+/** Handlers for messages from a leader. A candidate becomes a follower before it processes such a message. */
 const FROM_LEADER: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' | 'snapshot'> = {
   append: handleAppend,
   heartbeat: handleHeartbeat,
@@ -141,8 +141,8 @@ function admitHigherTerm(state: RaftState, message: Message): boolean {
 
 /**
  * Sends the current term to a stale leader or candidate. With PreVote, this is the only way for the stale replica to
- * learn the term. Without this response, a replica whose term is ahead of its group's (for example, after a failed
- * leadership transfer) would ignore the leader forever, and the leader would ignore that replica.
+ * learn the term. For example, a failed leadership transfer can leave this replica's term ahead of the leader's.
+ * Without this response, the two would ignore each other forever.
  */
 function rejectStaleTerm(state: RaftState, message: Message): void {
   if (state.options.suspect) return;
@@ -224,8 +224,8 @@ function senderProblem(state: RaftState, message: Message): 'unknown_sender' | '
   if (message.to !== state.id || message.from === state.id) return 'unknown_sender';
   const { configuration } = state;
   if (isMember(configuration, message.from)) return null;
-  // A snapshot carries the configuration from when it was taken. The sender may have joined since then, so accept it if
-  // it is the known leader.
+  // A snapshot carries the configuration from when it was taken. The sender may have joined since then, so accept the
+  // snapshot if the sender is the known leader.
   if (message.type === 'snapshot' && message.from === state.leader && message.term === state.term)
     return null;
   // The sender has a newer configuration. A new replica has no configuration yet, so it accepts every sender that has
@@ -272,8 +272,8 @@ function findContradiction(state: RaftState, message: Message): string | null {
         : null;
     case 'heartbeat':
       if (!isCount(message.commit)) return 'numbers out of range';
-      // The commit index in a heartbeat never exceeds what this replica has acknowledged. A suspect replica is exempt,
-      // because it may have lost acknowledged entries.
+      // The commit index in a heartbeat never exceeds what this replica has acknowledged. The check is skipped if this
+      // replica is suspect, which means that it may have lost acknowledged entries.
       return term >= state.term && message.commit > state.log.lastIndex && !state.options.suspect
         ? `the commit index is ${message.commit}, but the log ends at ${state.log.lastIndex}`
         : null;

@@ -28,7 +28,7 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   const wasLeader = state.role === 'leader';
   state.role = 'follower';
   state.leader = leader;
-  if (leader === 0) state.quiescence.quiesced = false; // a replica can't stay quiesced without a leader
+  if (leader === 0) state.quiescence.quiesced = false; // without a leader, an idle replica must resume ticking
   if (wasLeader) leaveLeadership(state);
   state.votes.clear();
   // A higher term alone doesn't reset the election timer. As in the Raft paper, only a leader's message or a granted
@@ -38,9 +38,10 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
 }
 
 /**
- * Handles a report that the leader's process has exited. A follower then grants votes immediately, and campaigns after
- * `timeoutTicks` unless another replica campaigns first. This only shortens the wait for the leader. Lease promises
- * still hold, and the election itself is unchanged.
+ * Handles a report that the leader's process has exited. A follower then stops waiting for that leader: it may grant
+ * votes immediately, and campaigns after `timeoutTicks` unless another replica campaigns first. The election itself is
+ * unchanged. In particular, a follower that has promised not to elect anyone else during the leader's read lease still
+ * keeps that promise.
  */
 export function loseLeader(state: RaftState, timeoutTicks: number): void {
   assert(timeoutTicks > 0, `timeoutTicks must be positive, got ${timeoutTicks}`);
@@ -96,7 +97,7 @@ function becomeLeader(state: RaftState): void {
 
 /** Records that a message arrived from the current term's leader. */
 export function noteLeaderMessage(state: RaftState, leader: ReplicaId): void {
-  // A term has at most one leader, so validation has already dropped any message that would fail here.
+  // These assertions can't fail, because validation has already dropped any message from a second leader in this term.
   if (state.role === 'leader')
     assert(false, `replicas ${state.id} and ${leader} both lead term ${state.term}`);
   if (state.role !== 'follower' || state.leader === 0) {
@@ -315,9 +316,9 @@ export function tickTransfer(state: RaftState): void {
 const CLOSE_ENTRIES = 64;
 
 /**
- * Returns the voters that can take over leadership: those that are replicating, were recently active and aren't
- * suspect. The list is empty on a non-leader. `startTransfer` accepts any voter, so it is up to the caller to choose
- * from this list, for example by how many shards each node leads.
+ * Returns the voters that can take over leadership: those that are replicating, were recently active and haven't
+ * reported lost data (`suspect`). The list is empty on a non-leader. `startTransfer` accepts any voter, so it is up to
+ * the caller to choose from this list, for example by how many shards each node leads.
  */
 export function transferCandidates({ followers, configuration }: RaftStatus): FollowerStatus[] {
   return followers.filter(

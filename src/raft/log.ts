@@ -5,8 +5,8 @@
  *   truncated <= applied <= applying <= commit <= last      persisted <= handed <= last
  *   applying <= persisted, except while a snapshot is being installed
  *
- * Uncommitted and unpersisted entries always stay in the tail, because they may be sent, truncated or counted at any
- * time.
+ * Uncommitted and unpersisted entries always stay in the tail, because the core may need to send them, truncate them or
+ * add up their sizes at any time.
  */
 import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
 import type { Entry, RaftInitial, TermRun } from './types.js';
@@ -38,7 +38,10 @@ export function areLarge(entries: readonly Entry[]): boolean {
   return totalBytes(entries) > SMALL_ENTRIES_BYTES_MAX;
 }
 
-/** Large entries stay in the tail until they are applied, unless the tail's committed entries exceed this size. */
+/**
+ * Large entries stay in the tail until they are applied, but only while the total size of the tail's committed entries
+ * is within this limit.
+ */
 const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
 /**
  * The tail keeps this many bytes of entries that are no longer needed, in case this replica becomes leader and a
@@ -467,7 +470,8 @@ interface PendingReady {
 const PENDING_READYS_MAX = 256;
 
 /**
- * Tracks the Readys that were handed out to be persisted but aren't durable yet, oldest first.
+ * Tracks the Readys that were handed out to be persisted but aren't durable yet, oldest first. As in etcd, a Ready is a
+ * batch of work that the core hands to the host.
  *
  * A record's `lastIndex` means that once its Ready is durable, the disk matches the *current* log up to that index.
  * Truncating the log therefore lowers `lastIndex` in every pending record (`clamp`). Comparing terms when a Ready
@@ -477,7 +481,7 @@ const PENDING_READYS_MAX = 256;
  *   3. A third leader that has 5@2 overwrites it again, and Ready 3 hands out 5@2.
  *   4. Ready 1 becomes durable. Entry 5 has term 2, just as in Ready 1, but a crash between the writes of Ready 2 and
  *      Ready 3 would bring back 5@3.
- * Because step 2 lowers the record, Ready 1 confirms only index 4, and 5@2 counts once Ready 3 is durable.
+ * Step 2 lowers Ready 1's `lastIndex` to 4, so 5@2 counts as persisted only once Ready 3 is durable.
  *
  * The number of records is bounded. While the disk is stalled, each new Ready is merged into the last record, which
  * then takes the new Ready's number.

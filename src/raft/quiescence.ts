@@ -16,7 +16,10 @@ import type { MessageOf, Progress, RaftState } from './state.js';
 import { quorumVote } from './configuration.js';
 import type { Message } from './types.js';
 
-/** Whether the host knows that this follower is down. The host wakes the group when the follower returns. */
+/**
+ * Whether the host (the code that drives this Raft core) knows that this follower is down. The host wakes the group
+ * when the follower returns.
+ */
 export type IsGone = (id: ReplicaId) => boolean;
 
 /**
@@ -39,7 +42,8 @@ export function tryQuiesce(state: RaftState, isGone: IsGone): void {
   quiescence.lastIndex = log.lastIndex;
   quiescence.idleTicks++;
   if (quiescence.idleTicks < options.quiesceTicks) return;
-  // Cancel any read round that would only renew the lease, because it would wake the followers that just agreed.
+  // A read round (messages that confirm leadership) may be scheduled just to renew the lease. Cancel it, because it
+  // would wake the followers that just agreed.
   state.reads.cancelRetry();
   if (isAgreed(state, isGone)) becomeQuiesced(state);
   else quiescence.offering = true;
@@ -65,7 +69,8 @@ function isIdle(state: RaftState): boolean {
 function isAgreed(state: RaftState, isGone: IsGone): boolean {
   for (const follower of state.followers) {
     if (hasAgreed(state, follower)) continue;
-    // A suspect follower is waiting to be replaced, and reports that in response to every heartbeat.
+    // A suspect follower may have lost data and must be replaced. It reports that in its heartbeat responses, so stay
+    // awake unless it is down.
     if (follower.suspect && !isGone(follower.id)) return false;
     if (follower.silentRounds < SILENT_ROUNDS_MAX && !isGone(follower.id)) return false;
   }
@@ -85,7 +90,8 @@ function hasAgreed(state: RaftState, follower: Progress): boolean {
 function becomeQuiesced(state: RaftState): void {
   state.quiescence.quiesced = true;
   state.quiescence.offering = false;
-  // A quiesced leader neither renews its lease nor updates the time that the lease is checked against.
+  // Revoke the lease. A quiesced leader neither renews it nor keeps track of time, so it wouldn't notice the lease
+  // expiring.
   state.lease?.void();
   // Cancel this tick's messages, because they would wake the followers that just agreed.
   state.heartbeatDue = false;

@@ -281,7 +281,7 @@ function hasReady(state: RaftState): boolean {
 
 function takeReady(state: RaftState): Ready {
   assert(hasReady(state), 'ready() was called while hasReady() is false');
-  // Don't offer to quiesce just before a read round, because the round would wake the follower again.
+  // Don't ask the followers to quiesce (go idle) just before a ReadIndex round, which would wake them again.
   if (isRoundDue(state)) state.quiescence.offering = false;
   if (state.heartbeatDue) broadcastHeartbeat(state);
   if (isRoundDue(state)) startRound(state);
@@ -344,7 +344,8 @@ function orNothing<T>(list: readonly T[]): readonly T[] {
 }
 
 /**
- * Whether the term or vote has changed, which requires a disk write. The commit index only piggybacks on other writes.
+ * Whether the term or vote has changed, which requires a disk write. A new commit index doesn't require one: it is
+ * saved with the next write.
  */
 function isVoteChanged(state: RaftState): boolean {
   return state.term !== state.handedHardState.term || state.vote !== state.handedHardState.vote;

@@ -12,7 +12,10 @@ import type { MessageOf, RaftState } from './state.js';
 import type { ReadResult } from './types.js';
 
 const ACCEPTED: ReadResult = { kind: 'accepted' };
-/** A voter that has missed more than this many rounds is no longer used as a round's only recipient. */
+/**
+ * A round may be sent to just one voter, if that voter and the leader form a quorum. A voter that has missed more than
+ * this many rounds isn't chosen for that.
+ */
 const UNANSWERED_ROUNDS_MAX = 3;
 
 /** Returns the term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
@@ -20,7 +23,10 @@ export function witnessTerm(state: RaftState): Term {
   return state.role === 'follower' && !state.options.suspect && state.isVoter ? state.term : 0;
 }
 
-/** Whether a read that the follower `witness` forwarded in `term` needs no read round. See `Raft.isConfirmedBy`. */
+/**
+ * Whether a forwarded read can skip the read round. It can if the follower `witness` was in the leader's term after the
+ * read arrived, and the two replicas form a quorum. See `Raft.isConfirmedBy`.
+ */
 export function isConfirmedBy(state: RaftState, witness: ReplicaId, term: Term): boolean {
   return state.leaderReady && term === state.term && isQuorumOfTwo(state.configuration, state.id, witness);
 }
@@ -141,7 +147,7 @@ function confirmRounds(state: RaftState): void {
 }
 
 /**
- * The message's term equals this replica's here. Dispatch has already rejected a lower term or adopted a higher one.
+ * No term check is needed, because the caller has already rejected a lower term or adopted a higher one.
  */
 export function handleReadRound(state: RaftState, message: MessageOf<'read_round'>): void {
   noteLeaderMessage(state, message.from);

@@ -29,7 +29,7 @@ const NO_REMOTES: RemoteRead[] = [];
 
 /**
  * New reads open a round only while fewer than this many rounds are in flight. Otherwise they wait for the next round.
- * With a network latency of 10 ms, this is still enough for one round per turn.
+ * With a network latency of 10 ms, this is still enough for one round per event loop turn.
  */
 const ROUNDS_FOR_READS_MAX = 16;
 /**
@@ -42,9 +42,9 @@ const ROUNDS_MAX = 64;
  * Reads that are waiting for a quorum to confirm the leader (Raft thesis, section 6.4), batched into rounds.
  *
  * A round covers the reads that arrived before its messages were built, and serves them at the commit index of that
- * moment. A peer that acknowledges round r was in the leader's term after r was built, and therefore after every
- * earlier round was built. It is thus enough to track the newest round that each peer acknowledged. A lost round
- * doesn't have to be resent, because any later round confirms its reads too.
+ * moment. By acknowledging round r, a peer shows that it still recognized this leader after r was built, and therefore
+ * after every earlier round was built. It is thus enough to track the newest round that each peer acknowledged. A lost
+ * round doesn't have to be resent, because any later round confirms its reads too.
  *
  * A leader never reuses a round number, and responses carry the term, so a response can't confirm a round from another
  * term.
@@ -250,12 +250,12 @@ const ROUNDS_KEPT_MAX = 64;
  * A voter that acknowledges a read round promises not to elect another leader for `promiseMs`, measured from when it
  * handled the round. Once a quorum has promised, the leader holds a lease for `holdMs`, measured from when it opened
  * the round, which is before any voter handled it. `holdMs` is shorter than `promiseMs` by the maximum drift between
- * two monotonic clocks. Every election needs a vote from that quorum, so no other replica can become leader before the
- * lease expires.
+ * two monotonic clocks. Every election needs a vote from at least one member of that quorum, so no other replica can
+ * become leader before the lease expires.
  *
  * This class implements both the voter's and the leader's side, since a replica can be either. The host sets the time
- * (`noteTime`) before each input. If that time is outdated when a round is opened, the lease only expires earlier. A
- * promise is measured from the message's arrival or later, so it is never too short.
+ * (`noteTime`) before each input. If that time is outdated when a round is opened, the lease expires early, which is
+ * safe. A promise is measured from the message's arrival or later, so it is never too short.
  *
  * A leader loses its lease when it steps down or the configuration changes. After sending `timeout_now`, it can't hold
  * a lease for the rest of the term, because the resulting election ignores promises and may start at any time.
@@ -304,7 +304,7 @@ export class Lease {
     this.opened.push({ number, atMs: this.nowMs });
   }
 
-  /** Extends the lease after a quorum has promised in response to this round or a later one. */
+  /** Extends the lease after a quorum has promised in response to round `number` or a later one. */
   confirm(number: number): void {
     let count = 0;
     while (count < this.opened.length && (this.opened[count] as OpenedRound).number <= number) count++;

@@ -89,7 +89,10 @@ export function targetOf(state: RaftState, entry: Entry): Configuration | null {
   return target.version > state.configuration.version ? target : null;
 }
 
-/** Activates `target`. Its entry must be committed, and its configuration record must be durable. */
+/**
+ * Activates `target`. Its log entry must be committed, and the replica must have durably saved `target` in a separate
+ * configuration record.
+ */
 export function applyConfiguration(state: RaftState, target: Configuration): void {
   const { version } = state.configuration;
   assert(target.version > version, `configuration ${target.version} is not newer than ${version}`);
@@ -109,7 +112,7 @@ function lead(state: RaftState, dropped: readonly Progress[]): void {
   );
   state.replicationDue = true;
   if (!state.configuration.voters.includes(state.transferTarget)) state.endTransfer();
-  // Rounds in flight were sent to the old members, so repeat them with the new members.
+  // The heartbeat rounds that confirm pending reads went to the old members, so repeat them with the new members.
   state.reads.restart();
   if (!state.isVoter) {
     stepDown(state);

@@ -32,8 +32,9 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
 // Sending entries. They come from the tail (the recent entries in memory) or are fetched from the log store, and are
 // sent either as a probe or within the follower's flow control window.
 //
-// Append messages are built when the host takes a Ready, not on each proposal or acknowledgment. This batches a turn's
-// proposals and its new commit index into as few messages as possible.
+// The host (the code that drives Raft) collects Raft's pending output in a batch called a Ready. Append messages are
+// built once per Ready, not on each proposal or acknowledgment. This packs the proposals and the new commit index of
+// one event loop turn into as few messages as possible.
 
 const NO_ENTRIES: readonly Entry[] = [];
 /**
@@ -72,7 +73,10 @@ function isNextReady(state: RaftState, follower: Progress): boolean {
   return state.log.tail.has(follower.next) || follower.inflights.bytes < state.options.catchUpBytesMax;
 }
 
-/** Heartbeats are also built with the Ready, so a Ready has at most one per follower however many ticks have passed. */
+/**
+ * Like appends, heartbeats are built when the host takes a Ready. A Ready therefore has at most one per follower, even
+ * if several ticks have passed.
+ */
 export function broadcastHeartbeat(state: RaftState): void {
   state.heartbeatDue = false;
   for (const follower of state.followers) sendHeartbeat(state, follower, isOffer(state, follower));
@@ -107,8 +111,8 @@ function sendProbe(state: RaftState, follower: Progress): void {
 
 function sendWindow(state: RaftState, follower: Progress): void {
   const { log } = state;
-  // Check this even if the window is full. If the follower's next entries are compacted, it can be neither sent entries
-  // nor probed, so waiting wouldn't help.
+  // Check this even if the window is full. Once the follower's next entries are compacted, the leader can't send it
+  // entries or probes, so waiting for the window to open wouldn't help.
   if (needsSnapshot(state, follower)) {
     requestSnapshot(state, follower);
     return;
@@ -202,8 +206,8 @@ function maybeRepeatFetch(state: RaftState, follower: Progress): void {
 }
 
 /**
- * Handles the result of a pending fetch for a follower. A return to probing cancels the fetch, so the follower is still
- * in the `replicate` state.
+ * Handles the result of a pending fetch for a follower. The follower must still be in the `replicate` state, because a
+ * return to probing would have canceled the fetch.
  */
 export function handleFollowerEntries(
   state: RaftState,
@@ -296,7 +300,8 @@ function acknowledgeAppend(state: RaftState, to: ReplicaId, index: LogIndex): vo
 
 function rejectAppend(state: RaftState, message: MessageOf<'append'>): void {
   const { log } = state;
-  // The hint is the last index at which the logs could match, meaning that its term isn't above `prevTerm`.
+  // The hint is the last index at which the logs could match: the last entry up to `prevIndex` whose term is at most
+  // `prevTerm`.
   const hintIndex = log.greatestUpTo(message.prevIndex, message.prevTerm);
   state.outbox.messages.push({
     type: 'append_response',
@@ -345,8 +350,8 @@ export function handleAppendResponse(state: RaftState, message: MessageOf<'appen
   const isProbed = follower.state === 'probe' && index >= follower.next - 1;
   const moved = follower.acknowledge(index);
   if (follower.state !== 'replicate') {
-    // Switch to `replicate` if the response acknowledges the probe. Also switch if it acknowledges an earlier append or
-    // snapshot, and the leader's log has the entries that follow.
+    // Switch to `replicate` if the response acknowledges the probe. An acknowledgment of an earlier append or snapshot
+    // is enough too, as long as the leader's log still has the entries that follow.
     const isServed = moved && follower.match >= state.log.truncatedIndex;
     if (isProbed || isServed) follower.becomeReplicate();
   }
@@ -449,7 +454,8 @@ export function handleSnapshot(state: RaftState, message: MessageOf<'snapshot'>)
   const { log } = state;
   const { index, term, configuration } = message.snapshot;
   if (log.matches(index, term)) {
-    // The log already covers the snapshot. Keep the log, because it may have acknowledged entries after `index`.
+    // The log already covers the snapshot. Keep the log, because this replica may have acknowledged entries after
+    // `index`.
     log.commitTo(index);
   } else if (index > log.commit) {
     log.restore(index, term);

@@ -145,9 +145,9 @@ export class RaftState {
     );
     let applied = initial.appliedIndex;
     if (options.suspect) {
-      // A suspect replica may have lost committed or even applied entries. The entries that it still has may be
-      // outdated versions that were later overwritten, or may depend on lost state. The replica therefore stops
-      // applying entries.
+      // Suspect means that the replica may have lost data on disk, including committed or even applied entries. The
+      // entries that it still has may be outdated versions that were later overwritten, or may depend on lost state.
+      // The replica therefore stops applying entries.
       applied = Math.min(applied, initial.lastIndex);
       commit = applied;
     }
@@ -358,13 +358,13 @@ export class Progress {
   silentRounds = 0;
   /** The peer agreed to quiesce in its last heartbeat response. */
   agreed = false;
-  /** The peer reported that it is suspect, so it never counts toward a quorum. */
+  /** The peer reported that it may have lost data on disk, so it never counts toward a quorum. */
   suspect = false;
   /** The configuration version in the peer's last message. Never decreases. */
   configurationVersion = 0;
   /** The newest read round that the peer acknowledged. */
   roundAnswered = 0;
-  /** The newest read round that the peer acknowledged with a lease promise. */
+  /** The newest read round that the peer acknowledged with a promise to honor the leader's lease (`Lease`). */
   roundPromised = 0;
   /** The id of the pending fetch for entries that are no longer in memory, or 0. */
   fetchId = 0;

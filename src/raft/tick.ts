@@ -1,6 +1,6 @@
 /**
  * Handles ticks of the logical clock. If `decide` is false, time advances, but the election timeout doesn't fire on
- * this tick.
+ * this tick. The host passes false when the replica must not campaign, for example while the disk is stalled.
  */
 import { becomeFollower, canCampaign, startElection, tickTransfer } from './election.js';
 import { quorumVote } from './configuration.js';
@@ -18,7 +18,10 @@ export function handleTick(state: RaftState, decide: boolean): void {
   state.requests.expire(state.ticks, state.outbox.reads);
 }
 
-/** Retries a fetch that has timed out. The retry reuses the id, so whichever result arrives first is used. */
+/**
+ * Retries a timed-out fetch of committed entries that must be applied but are no longer in memory. The retry reuses the
+ * id, so whichever result arrives first is used.
+ */
 function tickApplyFetch(state: RaftState): void {
   const fetch = state.applyFetch;
   if (fetch === null || fetch.entries !== null) return;
@@ -43,8 +46,9 @@ function tickOther(state: RaftState): void {
 }
 
 /**
- * Announces to all peers that this replica is suspect. It normally reports that in response to a heartbeat, but a
- * quiesced group sends no heartbeats. Nothing else would wake the group, since a suspect replica never campaigns.
+ * Announces to all peers that this replica is suspect, which means that it may have lost data. The replica normally
+ * reports that in response to a heartbeat, but a quiesced (idle) group sends no heartbeats. Nothing else would wake the
+ * group, since a suspect replica never campaigns.
  */
 function requestReplacement(state: RaftState): void {
   state.restartElectionTimer();
@@ -76,7 +80,7 @@ function tickLeader(state: RaftState, decide: boolean): void {
   state.heartbeatElapsed = 0;
   state.heartbeatDue = true;
   // With leases, each heartbeat is accompanied by a read round that renews the lease. Skip the round after an offer to
-  // quiesce, because it would wake the followers that just agreed.
+  // quiesce, because the round would wake the followers that just agreed.
   state.reads.requestRetry(state.lease !== null && !state.quiescence.offering);
 }
 

@@ -20,7 +20,7 @@ export interface TracedMessage {
   readonly to: ReplicaId;
   /** The number of entries. For a snapshot message, the snapshot's index. */
   readonly entries: number;
-  /** The term at `index`. For a rejection, the term at the hint. */
+  /** The term at `index`. For a rejection, the term at `rejectHint`. */
   readonly logTerm: Term;
   /**
    * The previous entry's index for an append, the last index for a vote request, the acknowledged or rejected index for

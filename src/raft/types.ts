@@ -66,8 +66,9 @@ export interface MembershipChange {
   /** Members to be removed. */
   readonly remove?: readonly ReplicaId[];
   /**
-   * A configuration that other nodes have on record for this group, although the group never had it. The new
-   * configuration gets a higher version and at least the same `highestId`. If this is set, the lists may be empty.
+   * Set to correct a false record: other nodes list this configuration for the group, but the group never had it. The
+   * new configuration gets a higher version than the false one, and at least the same `highestId`. If this is set, the
+   * lists may be empty.
    */
   readonly supersedes?: Pick<Configuration, 'version' | 'highestId'>;
 }
@@ -134,7 +135,10 @@ export type Message =
   | (Envelope & {
       readonly type: 'heartbeat';
       readonly commit: LogIndex;
-      /** The leader offers to quiesce. Only a follower whose log ends at `commit` may agree. */
+      /**
+       * The leader offers to quiesce: to stop ticks and heartbeats while the group is idle. Only a follower whose log
+       * ends at `commit` may agree.
+       */
       readonly quiesce: boolean;
     })
   | (Envelope & {
@@ -168,8 +172,8 @@ export type Message =
   /** Confirms leadership for ReadIndex. Only a member whose term equals `term` acknowledges the round. */
   | (Envelope & { readonly type: 'read_round'; readonly round: number })
   /**
-   * `promised` means that the sender won't vote for another replica while a lease may depend on this response (see
-   * read-state.ts).
+   * `promised` means that the sender won't vote for another candidate for `promiseMs`, so the leader can base a lease
+   * on this response (see read-state.ts).
    */
   | (Envelope & {
       readonly type: 'read_round_response';
@@ -191,7 +195,10 @@ export type Message =
   | (Envelope & { readonly type: 'snapshot'; readonly snapshot: SnapshotMeta })
   /** Notifies a replica that it isn't a member as of the envelope's configuration version. The term is 0. */
   | (Envelope & { readonly type: 'removed' })
-  /** A suspect replica's only response to its leader. The leader then arranges for the replica to be replaced. */
+  /**
+   * The only response from a replica that may have lost or corrupted data. The leader then arranges for the replica to
+   * be replaced.
+   */
   | (Envelope & { readonly type: 'suspect' });
 
 export type MessageType = Message['type'];
@@ -342,7 +349,10 @@ export interface LeaseOptions {
    * clock drift.
    */
   readonly holdMs: number;
-  /** The current time. A restarted replica must assume that it made a promise just before it stopped. */
+  /**
+   * The time at which the replica starts. After a restart, the replica refuses to vote for `promiseMs` from this time,
+   * because it may have acknowledged a read round just before it stopped.
+   */
   readonly startedAtMs: MonoMs;
 }
 

@@ -34,7 +34,9 @@ export interface StartNodeOptions {
    * cluster.
    */
   readonly dataDir?: string;
-  /** Use `memory` instead of `dataDir` to write no files. Each start is then a new, empty node. Default: `disk`. */
+  /**
+   * To write no files, set this to `memory` and omit `dataDir`. Each start is then a new, empty node. Default: `disk`.
+   */
   readonly storage?: 'disk' | 'memory';
   /** The gRPC addresses of nodes in the cluster to join. If there are none, a new node creates its own cluster. */
   readonly join?: readonly string[];
@@ -56,7 +58,10 @@ export interface StartNodeOptions {
 export interface EmbeddedNode extends NodeUrls {
   /** The node's id, as shown by `quorate status`. It changes if an in-memory cluster is lost and starts over. */
   readonly id: number;
-  /** A connected client. `stop` closes it, but a fatal error doesn't, because other nodes may still serve it. */
+  /**
+   * A connected client. `stop` closes it. It stays open if this node has a fatal error, because it may still be able to
+   * use other nodes.
+   */
   readonly client: CacheClient;
   /**
    * Resolves once the node has stopped and its files and ports are closed. The value is null after `stop`, and

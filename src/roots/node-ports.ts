@@ -74,8 +74,8 @@ export interface RealNodePorts extends NodePorts {
 }
 
 /**
- * Replaces `memory.max: auto` with a number. `servers` is the number of servers that share the machine, and `processes`
- * is the number of this server's processes, which share its `memory.max`.
+ * Replaces `memory.max: auto` with a number. `servers` is the number of servers that share the machine. `processes` is
+ * the number of processes that this server runs. The resulting `memory.max` is their total.
  */
 export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;

@@ -162,7 +162,8 @@ function runNode(
   if (settings.insecure)
     logger.warn('insecure: this node may accept connections from other machines without users or TLS');
 
-  // Keep a copy, because the join token is removed from the environment, and a node that starts over needs it again.
+  // Copy the environment before deleting the join token from it. If an in-memory cluster is lost, this process starts a
+  // new node, which needs the token again.
   const environment = { ...process.env };
   delete process.env[JOIN_TOKEN_VARIABLE];
   let isStopping = false;

@@ -49,17 +49,16 @@ export interface ClusterSettings {
   readonly replicas: number;
   /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;
-  /**
-   * `balancesLoad` is whether leaders and replicas are moved to balance load. They are moved only once the busiest node
-   * reaches `loadMin` key operations per second.
-   */
+  /** Whether leaders and replicas are moved to balance load. */
   readonly balancesLoad: boolean;
+  /** Load is balanced only once the busiest node reaches this many key operations per second. */
   readonly loadMin: number;
   /** How long load is measured before it is acted on. The other balancing intervals are multiples of this. */
   readonly loadWindowMs: number;
   readonly splitsAutomatically: boolean;
-  /** The size at which a shard should split, and the key operations per second at which it may split. */
+  /** The size at which a shard should split. */
   readonly splitBytes: number;
+  /** The key operations per second at which a shard on an overloaded node may split. */
   readonly splitLoad: number;
   /** The maximum number of concurrent replica moves that involve one node. */
   readonly movesPerNodeMax: number;
@@ -84,7 +83,7 @@ export interface ClusterSettings {
   readonly keyspaceEvents: string;
   /** Whether nodes sample key accesses, for hot keys, slot load and advice. */
   readonly samplesKeys: boolean;
-  /** The key prefixes that the `prefix_*` metrics report, in addition to the prefixes of rules. */
+  /** The key prefixes that the `prefix_*` metrics report. Prefixes with a rule (`quorate rules`) are reported too. */
   readonly metricsPrefixes: readonly string[];
   /** Whether Redis clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
@@ -315,7 +314,7 @@ export const CLUSTER_SETTINGS = {
   'metrics.prefixes': {
     help: 'key prefixes for which /metrics reports the hit rate and memory use; prefixes that have a rule are reported too',
     fallback: OFF,
-    accepts: `up to ${METRICS_PREFIXES_MAX} comma-separated prefixes that each end at their first colon, such as session:,cart:, or ${OFF}`,
+    accepts: `up to ${METRICS_PREFIXES_MAX} comma-separated prefixes that each end at their first colon, such as "session:,cart:", or ${OFF}`,
     read: wordOr(OFF, parseMetricsPrefixes),
   },
   'scripts.enabled': {
@@ -405,8 +404,8 @@ export function clusterSettingsOf(state: SettingsState): ClusterSettings {
 }
 
 /**
- * The settings of each state. They are cached because a state is immutable, and some callers read the settings for
- * every changed key.
+ * Caches the parsed settings for each cluster state, because some callers read them for every changed key. A cluster
+ * state is immutable, so an entry never goes stale.
  */
 const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
 

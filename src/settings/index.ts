@@ -1,4 +1,4 @@
-/** Level 1 (see docs/architecture.md): node settings and cluster settings. */
+/** Node settings and cluster settings. Level 1 in the module hierarchy (see docs/architecture.md). */
 export * from './schema.js';
 export {
   addressSchema,

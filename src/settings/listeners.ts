@@ -111,7 +111,7 @@ export type ListenersResult =
   | { readonly ok: true; readonly listeners: readonly RespListener[] }
   | { readonly ok: false; readonly problem: string };
 
-/** `value` is a string, a list of strings or objects, or what `loadSettings` stored. */
+/** `value` is a string, a list of strings or objects, or a list of listeners that was already parsed. */
 export function readRespListeners(value: unknown): ListenersResult {
   const items: readonly unknown[] =
     typeof value === 'string' ? splitListeners(value) : Array.isArray(value) ? value : [value];

@@ -214,7 +214,8 @@ function readFile(file: SettingsText | null, collector: Collector): void {
 
 /**
  * A variable whose name is close to a setting's is assumed to be a typo, and is an error. Other unknown variables only
- * cause a warning, because orchestrators generate variables from service names.
+ * cause a warning, because an orchestrator may set them itself. For a service named quorate, Kubernetes sets
+ * `QUORATE_SERVICE_HOST`, for example.
  */
 function readEnvironment(
   environment: Readonly<Record<string, string | undefined>>,

@@ -3,9 +3,10 @@ import type { NodeSettings } from './schema.js';
 
 // ---- memory plan ----------------------------------------------------------------------------------------------------
 //
-// Divides up the memory that a node may use in addition to its tables, so that the process stays below `memory.max` x
-// 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the 256 MiB. Half of the
-// rest is allocated here, and the other half is left for untracked memory: frames, batches and garbage.
+// Divides up the memory that a node may use in addition to its shards' hash tables, so that the process stays below
+// `memory.max` x 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the
+// 256 MiB. Half of the rest is allocated here, and the other half is left for untracked memory: frames, batches and
+// garbage.
 //
 // Invariant: raising `memory.max` never reduces any part, and no part gets more than it would have without a limit.
 
@@ -45,14 +46,15 @@ const INFLIGHT_BYTES_MIN = 8 * MIB;
 const INPUT_BYTES_MAX = 256 * MIB;
 
 /**
- * At or above this `memory.max`, garbage fits into the additional 15%, so V8's young generation and dead buffers aren't
- * limited.
+ * At or above this `memory.max`, garbage fits into the additional 15%. The node then limits neither the size of V8's
+ * young generation nor the memory in dead buffers (unused buffers that V8 hasn't freed yet).
  */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
 /**
- * At or above this `memory.max`, the old generation may triple between collections, which costs about 70 MiB. By
- * default, V8 marks the whole heap after every few megabytes of buffers, which is about once a second under load.
+ * At or above this `memory.max`, V8's old generation may triple between collections. This costs about 70 MiB but saves
+ * CPU time. Otherwise V8 starts a full collection whenever a few megabytes of buffers have been allocated, which is
+ * about once a second under load.
  */
 const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
 

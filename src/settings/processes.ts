@@ -59,7 +59,7 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
       advertise: listener.advertise === '' ? '' : own(listener.advertise, FIRST_RESP_OFFSET + i),
     })),
     join: [...siblings, ...server.join],
-    // The first process creates the cluster, together with all its siblings.
+    // Only the first process creates the cluster. It waits for its siblings, and includes them.
     single: server.single && number === 1,
     replicas: server.single ? 1 : server.replicas,
     label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
@@ -76,7 +76,7 @@ export function clientAddresses({ http, grpc, resp }: NodeSettings): string[] {
   return [http, grpc, ...resp.map(({ address }) => address)];
 }
 
-/** Returns the reasons why a server can't run processes up to this number, one line each. */
+/** Checks that the server's settings allow processes 1 to `highest`. Returns one line for each problem. */
 export function checkProcesses(server: NodeSettings, highest: number): string[] {
   const problems: string[] = [];
   const [first, last] = [firstPortOf(server, 1), firstPortOf(server, highest + 1) - 1];

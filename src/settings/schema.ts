@@ -112,7 +112,7 @@ export const nodeSettingsSchema = z.strictObject({
   httpHosts: z.string().default(''),
   /** How many nodes the server runs, each in its own process (processes.ts). `auto` means one per core. */
   processes: processesSchema,
-  /** The start of the port range that these processes use individually. 0 derives it from the gRPC port. */
+  /** The start of the range in which each process gets its own ports. 0 derives it from the gRPC port. */
   processPorts: z.int().min(0).max(65_535).default(0),
   /** The host that clients and other nodes use to reach this node. If empty, the listening host is used. */
   advertiseHost: z.string().default(''),
@@ -140,8 +140,8 @@ export const nodeSettingsSchema = z.strictObject({
   insecure: z.boolean().default(false),
   /**
    * How a leader serves reads that don't specify a consistency. `quorum` confirms each read with a quorum. `lease`
-   * relies on clock speeds that differ by at most `raft.clockDriftRatio`. It must be the same on all nodes, because a
-   * quorum has to grant the lease.
+   * assumes that the nodes' clock speeds differ by at most `raft.clockDriftRatio`. This setting must be the same on all
+   * nodes, because a quorum has to grant the lease.
    */
   reads: z.enum(['quorum', 'lease']).default('quorum'),
   logLevel: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
@@ -166,7 +166,8 @@ export const nodeSettingsSchema = z.strictObject({
   auth: z
     .strictObject({
       /**
-       * If this node creates a cluster, it starts with the user `admin` and this password, and `default` is disabled.
+       * If this node creates a cluster, the user `admin` gets the password in this file, and the user `default` is
+       * disabled.
        */
       adminPasswordFile: z.string().default(''),
       /**
@@ -222,16 +223,17 @@ export const nodeSettingsSchema = z.strictObject({
       /** Whether each log write is fsynced. If not, a power failure can lose acknowledged writes. */
       sync: z.boolean().default(true),
       /**
-       * A checkpoint is due after this many bytes of a group's log, or after the last checkpoint's size if that is
-       * larger.
+       * A checkpoint is due once a group's log has grown by this many bytes, or by the size of the last checkpoint if
+       * that is larger.
        */
       checkpointBytes: z
         .int()
         .min(4 * KIB)
         .default(16 * MIB),
       /**
-       * How much extra log a group retains for slow snapshot receivers. If a receiver needs more, its transfer is
-       * restarted and its limit is doubled, up to 8 x `bytesMax`.
+       * How much log a group retains for a slow backup or archive, or for a replica that is still receiving a snapshot.
+       * If such a replica falls further behind, its transfer restarts and twice as much log is retained for it, up to
+       * 8 x `bytesMax`.
        */
       bytesMax: z
         .int()
@@ -258,8 +260,8 @@ export const nodeSettingsSchema = z.strictObject({
   memory: z
     .strictObject({
       /**
-       * The memory for the tables of all replicas on this node. 0 means no limit. `auto` is resolved by memory.ts if
-       * the caller passes the machine's size, and otherwise means no limit.
+       * The memory for the tables of all replicas on this node. 0 means no limit. At startup, `resolveMemory` replaces
+       * `auto` with a size based on the machine's memory. If that step is skipped, `auto` means no limit.
        */
       max: memorySchema,
       /** The maximum number of items in all replicas on this node. 0 means no limit. */

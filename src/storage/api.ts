@@ -67,9 +67,9 @@ export interface LogStore {
   reopen(group: GroupId, hardState: HardState, configuration: Configuration): RecoveredGroup;
   /** Returns the group's highest replica id that was removed from this node, or 0. */
   tombstoneOf(group: GroupId): ReplicaId;
-  /** Whether log batches have ever been lost. If so, the node may once have had replicas that left no trace. */
+  /** Whether log batches have ever been lost. If so, they may have held the only records of some replicas. */
   readonly hasLostBatches: boolean;
-  /** Called when the data directory is assigned to a new node, which can't have had any replicas here. */
+  /** Resets `mayHaveLost`. Call it when the data directory is assigned to a new node, which has had no replicas. */
   forgetLostReplicas(): void;
   /** Whether this replica may have existed on this node and been lost along with part of the log. */
   mayHaveLost(group: GroupId, replica: ReplicaId): boolean;
@@ -83,7 +83,9 @@ export interface LogStore {
    */
   append(group: GroupId, entries: readonly Entry[]): void;
   saveHardState(group: GroupId, hardState: HardState): void;
-  /** Marks a running replica as suspect. The mark survives restarts. */
+  /**
+   * Marks a running replica as suspect, meaning that it may have lost or corrupted data. The mark survives restarts.
+   */
   saveSuspect(group: GroupId, reason: string): void;
   /** Removes a replica's suspect mark. */
   clearSuspect(group: GroupId): void;
@@ -95,8 +97,8 @@ export interface LogStore {
   /** Removes the record of a checkpoint that was found to be corrupt. */
   dropCheckpoint(group: GroupId, file: string): void;
   /**
-   * Drops the entries up to `index`. Their disk space is freed later, when a whole store of entries is deleted
-   * (log/generations.ts).
+   * Drops the entries up to `index`. Their disk space is freed later, when the whole LevelDB store that holds them is
+   * deleted (log/generations.ts).
    */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
   /**
@@ -104,7 +106,9 @@ export interface LogStore {
    * that it has seen.
    */
   putNodeValue(name: string, value: Uint8Array): void;
-  /** The history of disk failures. Each is recorded in the same batch as the data loss that revealed it. */
+  /**
+   * The times when the disk was found to have lost data. Each is written in the same batch as the record of the loss.
+   */
   readonly diskFailures: DiskFailures;
   /** Records that an operator has dealt with all disk failures so far. */
   acknowledgeDiskFailures(): void;
@@ -196,9 +200,9 @@ export type CheckpointPace = 'paused' | 'throttled' | 'full';
 export interface CheckpointStore {
   /**
    * Writes a checkpoint incrementally, interleaved with other work. It writes a temporary file, fsyncs it, renames it,
-   * and fsyncs the directory. `pace` (default: `full`) is called before each step. The pace is ignored once clients
-   * have overwritten much of the source, because the old values stay in memory until the checkpoint finishes and could
-   * block writes.
+   * and fsyncs the directory. `pace` (default: `full`) is called before each step. Values that clients overwrite in the
+   * meantime stay in memory until the checkpoint finishes, and client writes may have to wait for that memory. So once
+   * many values have been overwritten, the checkpoint ignores `pace` and runs at full speed.
    */
   write(
     meta: CheckpointMeta,

@@ -7,7 +7,10 @@ export type StorageErrorCode =
   | 'OLD_FORMAT'
   /** The data directory's FORMAT file isn't a Quorate format file. */
   | 'UNKNOWN_FORMAT'
-  /** The watermark shows that batches were written, but the log is empty, so it must have been removed or replaced. */
+  /**
+   * The log is empty, but the watermark file, which records the last durable batch, shows that batches were written.
+   * The log must have been removed or replaced.
+   */
   | 'LOG_MISSING'
   /** The data directory was removed or replaced while the node was running. */
   | 'DIRECTORY_GONE'

@@ -1,6 +1,7 @@
 /**
- * Failure domains form a tree built from the nodes' labels, with the widest domains at the top. This file computes how
- * much a replica would share domains with its shard's other replicas, and the minimum that is possible.
+ * Failure domains form a tree built from the nodes' labels, with the widest domains at the top. A shard's replicas
+ * should share as few domains as possible. This file computes a replica's "sharing" on a given node, and the lowest
+ * sharing that any node offers.
  *
  * "Sharing" is a single number that is only used for comparisons. It counts the shard's other replicas in each of the
  * node's domains, and a replica in a wider domain outweighs any number of replicas in narrower domains. A shard's total
@@ -189,9 +190,10 @@ export class NodePool {
 }
 
 // Computes how many replicas each node should have, in proportion to its weight as far as labels allow. A domain's
-// share is based on its nodes' weights, bounded by how many replicas each shard must and may have in it. For example,
-// with three zones and three replicas, each zone has one replica of every shard, however many nodes it has. The same
-// calculation is then repeated within each domain.
+// share is based on its nodes' weights. But spreading a shard across domains sets a minimum and a maximum for its
+// replicas in each domain, and the share must stay within those limits. For example, with three zones and three
+// replicas, each zone has one replica of every shard, however many nodes it has. The same calculation is then repeated
+// within each domain.
 
 interface Part {
   readonly weight: number;
@@ -295,8 +297,8 @@ function placesIn(
 
 /**
  * Divides `total` in proportion to the weights, within each part's limits. Each pass clamps the shares to their limits.
- * If clamping added to the total, the parts at their lower limits keep those shares. Otherwise the parts at their upper
- * limits do. The next pass divides the remainder among the other parts.
+ * If clamping increased the sum of the shares, the shares that were raised become final. Otherwise the shares that were
+ * lowered become final. The next pass divides the remainder among the other parts.
  */
 function divideByWeight(total: number, parts: readonly Part[]): number[] {
   const shares = parts.map(() => 0);

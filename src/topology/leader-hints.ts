@@ -35,8 +35,8 @@ const FORMAT_VERSION = 1;
 /** u32 group, u64 term, u64 configuration version, u32 node. */
 const HINT_BYTES = 24;
 /**
- * The maximum number of hints, which is twice the number of groups in a cluster with one shard per slot. Hints for
- * further groups are dropped.
+ * The maximum number of hints. It is twice the number of slots, which is enough even if every slot has its own shard.
+ * Once the table is full, hints for new groups are dropped.
  */
 const GROUP_COUNT_MAX = 32_768;
 /** Change lists shorter than this aren't compacted. */

@@ -14,8 +14,9 @@ export const UNEVEN_RATIO = 0.15;
 /** Balancing continues until all levels are this close to 1. */
 export const EVEN_RATIO = 0.1;
 /**
- * A move must leave the source node's level at least `MARGIN` above the receiver's old level. To allow for noise, the
- * required gap is increased by `MEASUREMENT_ERROR` times the shard's load divided by the node's share.
+ * A move must do more than swap which node is the busy one. The source node's level after the move must be at least
+ * `MARGIN` above the receiver's level before the move. To allow for noise, the required gap is increased by
+ * `MEASUREMENT_ERROR` times the shard's load divided by the node's share.
  */
 const MARGIN = 0.05;
 const MEASUREMENT_ERROR = 0.1;
@@ -66,7 +67,10 @@ export class LoadSpread {
   /** The shards that each node leads and that are worth moving, busiest first. */
   private readonly movable = new Map<NodeId, LoadedShard[]>();
   private readonly movedLoadMin: number;
-  /** The level that most nodes can reach. It is below 1 if some shards are larger than a node's share. */
+  /**
+   * The level that most nodes can reach. It is below 1 if a single shard's load exceeds a node's share, because that
+   * leaves less load for the other nodes.
+   */
   private readonly usualLevel: number;
 
   /** Computes each node's share and load. Only nodes that accept replicas have a share. */
@@ -129,8 +133,9 @@ export class LoadSpread {
   }
 
   /**
-   * Gives an idle node a replica of a busy node's shard, so that it can lead that shard. If that would make replica
-   * counts uneven, another shard's replica moves the other way, so that `planRelocations` has nothing to undo.
+   * Gives an idle node a replica of a busy node's shard, so that the idle node can lead that shard. If that would make
+   * replica counts uneven, another shard's replica moves the other way. Otherwise `planRelocations`, which evens out
+   * replica counts, could undo the change.
    */
   replicaChange(mayMove: ShardFilter, replicas: number): ReplicaChange | null {
     const options = this.leaderOptions(mayMove);

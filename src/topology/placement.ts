@@ -1,6 +1,6 @@
 /**
- * Decides which nodes hold each shard's replicas, and which replica should lead. The coordinator executes a plan with
- * one joint membership change per relocation.
+ * Decides which nodes hold each shard's replicas, and which replica should lead. A plan lists a relocation for each
+ * shard whose replicas change. The coordinator executes each relocation as one joint membership change.
  */
 import { count, assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
@@ -95,8 +95,8 @@ export function planFirstPlacement(
 //
 // Two replicas of a shard are never placed on the same machine, even if that leaves the shard with too few replicas.
 //
-// The hash ring (ring.ts) proposes each target from among the nodes that are below their share. Nodes and shards are
-// numbered from 0 here, in id order, so that the result doesn't depend on the input order.
+// The hash ring (ring.ts) picks the node for each new replica, preferring nodes that are below their share. Nodes and
+// shards are numbered from 0 here, in id order, so that the result doesn't depend on the input order.
 
 /** Shares are sums of fractions, so a share this close to an integer is treated as that integer. */
 const ROUNDING = 1e-6;
@@ -283,7 +283,9 @@ class Placement {
     });
   }
 
-  /** Moves replicas directly from giving nodes to receiving nodes, which the ring chooses. */
+  /**
+   * Moves replicas directly from nodes that match `gives` to nodes that match `receives`. The ring picks the target.
+   */
   private moveDirectly(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
     const surplus = (node: number): number => this.load(node) - this.high(node);
     const givers = this.acceptingNodes.filter(gives).sort((a, b) => surplus(b) - surplus(a) || a - b);
@@ -367,8 +369,8 @@ class Placement {
   }
 
   /**
-   * The lowest sharing (see failure-domains.ts) with `others` among the nodes that accept replicas and are on other
-   * machines. Infinity if there is no such node.
+   * Sharing is a score for how much a node's failure domains overlap with those of `others` (failure-domains.ts).
+   * Returns the lowest score of any node that accepts replicas and is on another machine, or Infinity if there is none.
    */
   private leastSharing(others: readonly number[]): number {
     if (this.machines === null) return this.domains.leastSharing(others);
@@ -513,7 +515,8 @@ function placementProblems(
 }
 
 /**
- * Descends from `domain` for as long as its only part is a single subdomain, and returns the domain where that ends.
+ * Finds the widest level at which replicas can be spread out. As long as all nodes that accept replicas are in one
+ * subdomain, it descends into that subdomain.
  */
 function widestWithParts(domain: Domain): Domain {
   const only = domain.subdomains.find(({ acceptingNodes }) => acceptingNodes > 0);
@@ -592,9 +595,9 @@ function balanceLeaders(
 
 /**
  * Lowers the highest number of shards that any node leads. Starting with the nodes that lead the most, each node passes
- * one shard to a node that leads at least two fewer. The receiver thus stays below the old maximum. If a node has no
- * path to such a receiver, it never will. The same holds for the nodes that its search visited, so they are all marked
- * `stuck`.
+ * one shard to a node that leads at least two fewer. The receiver thus stays below the old maximum. A node can also
+ * reach a receiver through a chain of nodes that each pass on one shard. If a node has no such chain now, it never
+ * will, and neither will the nodes that its search visited. They are all marked `stuck`.
  */
 function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
   const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);

@@ -1,7 +1,7 @@
 /**
  * A consistent hash ring. Every node has 256 points (times its weight) on a circle of 2^32 positions. A shard starts at
  * its own position and visits the nodes in the order of their points, so adding or removing a node moves only about
- * that node's share. The same nodes always produce the same ring, in whatever order they are listed.
+ * that node's share of the replicas. The same nodes always produce the same ring, in whatever order they are listed.
  *
  * The ring only makes proposals, and the placement that the meta group has committed is authoritative. The hash below
  * can therefore change between versions without moving anything.
@@ -26,7 +26,10 @@ export interface Ring {
   readonly owners: Uint32Array;
 }
 
-/** A node index below this limit fits in a double together with a 32-bit position, without rounding. */
+/**
+ * For sorting, a point's 32-bit position and its node index are packed into one double. This limit keeps the double
+ * exact.
+ */
 const NODE_INDEX_LIMIT = 2 ** 20;
 
 export function buildRing(nodes: readonly RingNode[]): Ring {

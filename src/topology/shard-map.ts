@@ -65,11 +65,9 @@ export class ShardMap {
     readonly placements: KeyPlacements = NO_PLACEMENTS,
     /** The latest map version that moved any key to another shard or slot. */
     readonly routingVersion: MapVersion = 0,
-    /**
-     * How many times the routing has changed in total. `placementChanges` counts the changes that were caused by
-     * placements.
-     */
+    /** How many times the routing has changed in total. */
     readonly routingChanges = 0,
+    /** How many of those were changes to `placements`, the rules that keep a prefix or a database in one shard. */
     readonly placementChanges = 0,
   ) {
     for (const node of nodes) {

@@ -65,7 +65,7 @@ spread:
   hosts: required
   zones: preferred
 
-# How long a terminating pod keeps serving while a shard would lose its quorum without it.
+# If stopping a pod would leave a shard without a quorum, the pod keeps serving for up to this long.
 # A pod that no quorum depends on exits within seconds.
 shutdownTimeoutSeconds: 3600
 # How long a node can take to load its data before Kubernetes restarts it.
@@ -126,7 +126,7 @@ podSecurityContext:
   runAsUser: 1000
   runAsGroup: 1000
   fsGroup: 1000
-  # Without this, every start would make all files readable by the group, including the cluster secret.
+  # Without this, Kubernetes would make all files group-readable at every start, including the cluster secret.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 nodeSelector: {}

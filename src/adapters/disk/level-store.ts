@@ -44,12 +44,12 @@ const SCAN_STEP_BYTES = 1024 * 1024;
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Returns the function that opens the log's LevelDB stores, and the log's sizes, for a journal file of `journalBytes`
+ * Given the size of the journal file, returns the log's other sizes and a function that opens its LevelDB stores
  * (docs/decisions/0098-journal-and-generations.md).
  *
- * A drain moves data from the journal into LevelDB. Under load, one drain is enough to fill LevelDB's write buffer, so
- * the buffer never holds the data of two drains. A generation (one LevelDB database of entries) stays below 100 MiB,
- * the size at which LevelDB starts moving tables to the next level.
+ * A drain moves data from the journal into LevelDB. To save memory, LevelDB's write buffer is so small that under load
+ * one drain fills it, so it never holds the data of two drains. A generation (one LevelDB database of entries) stays
+ * below 100 MiB, the size at which LevelDB starts moving tables to the next level.
  */
 export function levelLog(
   journalBytes: number,

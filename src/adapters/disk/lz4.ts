@@ -140,8 +140,8 @@ function onlyBlockOf(packed: Uint8Array, plainBytes: number): Uint8Array | null 
 }
 
 /**
- * The maximum size of a frame for `plain`. LZ4's bound for one compressed block also leaves enough space for the length
- * fields of several uncompressed blocks.
+ * The maximum size of a frame for `plain`. A large input is stored as several uncompressed blocks, each with its own
+ * length field. `compressBound` exceeds the input's size by enough to cover those fields.
  */
 function frameBytesMax(plain: Uint8Array): number {
   return FIRST_BLOCK_AT + lz4js.compressBound(plain.length) + 4;

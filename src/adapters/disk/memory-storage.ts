@@ -1,4 +1,4 @@
-/** The storage ports for `--storage memory`, which replace those that write to a data directory. */
+/** Implements the storage interfaces (ports/) for `--storage memory`, without a data directory. */
 import { posix } from 'node:path';
 import { assert, copyBytes, toHex } from '../../base/index.js';
 import type {
@@ -329,8 +329,8 @@ function missing(path: string): Error {
 
 /**
  * The cold tier's disk for `--storage memory`. An in-memory node rejects requests to set a prefix rule with `max-disk`,
- * but its cluster may have such a rule anyway. The node then needs a cold tier, so that it can apply the same log as
- * the other replicas.
+ * but doesn't rely on that check. If its cluster has such a rule, the node needs a cold tier, so that it can apply the
+ * same log as the other replicas.
  */
 function createMemoryColdDisk(): ColdDisk {
   /** Keyed by hex strings, which sort in the same order as the bytes. */

@@ -1,6 +1,7 @@
 /**
- * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to control calls. `Admin`
- * has one method for each action of the `manage` call, and also exposes some of `Control`'s calls.
+ * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to the calls defined in
+ * ports/control-calls.ts. One of those calls, `manage`, has many actions, and `Admin` has a separate method for each.
+ * `Admin` also has some of `Control`'s methods.
  *
  * A failure's reason is sent in the `quorate-reason` metadata entry. The call also gets the closest gRPC status code,
  * for tools that don't read that entry.

@@ -11,8 +11,9 @@ import { must } from '../../base/index.js';
 export type StreamHandler = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void;
 
 /**
- * Returns the Node.js HTTP/2 server that grpc-js created for `server`'s only connection injector. Also detaches
- * grpc-js's handler for new streams and returns it. That handler runs `server`'s interceptors synchronously.
+ * Returns the Node.js HTTP/2 server that grpc-js created when `server.createConnectionInjector` was called. There must
+ * have been exactly one such call. Also detaches grpc-js's handler for new streams and returns it. That handler runs
+ * `server`'s interceptors synchronously.
  */
 export function detachStreamHandler(server: Server): { http2: Http2Server; handleStream: StreamHandler } {
   const [found] = (server as unknown as { http2Servers: Map<Http2Server, unknown> }).http2Servers.keys();

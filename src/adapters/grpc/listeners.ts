@@ -177,8 +177,8 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
 
 /**
  * The control methods of the client listener. Some calls need no login, so a request is read before the login is
- * checked, and must therefore be small. Restore requests carry keys and users and may be large, so their login is
- * checked first.
+ * checked. Anyone can send such a request, so it must be small. Restore requests carry keys and users and may be large,
+ * so their login is checked first.
  */
 function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {

@@ -18,8 +18,8 @@ import { MessageInput, type MessageReceiver } from './message-input.js';
  */
 const HIGH_WATER_BYTES = 64 * 1024;
 /**
- * The object overhead that is counted for each queued message. If it weren't counted, many tiny responses could use far
- * more memory than the limits for calls without a login allow.
+ * The object overhead that is counted for each queued message. Calls without a login have a memory limit, and many tiny
+ * responses could far exceed it if only their bytes were counted.
  */
 const QUEUED_MESSAGE_BYTES = 512;
 
@@ -83,8 +83,8 @@ export class ServerCall implements MessageReceiver {
     });
     stream.on('close', () => this.onClose());
     stream.on('end', () => {
-      // A reset without an error code also triggers 'end'. Destroy the stream in that case, or Node.js would keep it
-      // for its unsent output.
+      // A reset without an error code also triggers 'end'. Destroy the stream in that case, or Node.js would keep it in
+      // memory as long as it has unsent output.
       if (stream.closed) stream.destroy();
       else if (!this.isOver) this.input.add(EMPTY_BYTES, true);
     });

@@ -47,7 +47,10 @@ export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
 export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
 /** The object overhead of an open call. For a call without a login, it counts toward the per-server limit. */
 const CALL_BYTES = 4 * KIB;
-/** A token bucket for abandoned calls and SETTINGS frames: its size and refill rate. */
+/**
+ * The size and refill rate of a connection's token bucket. Each abandoned call or SETTINGS frame costs a token, and a
+ * connection that runs out is closed.
+ */
 const ALLOWANCE_MAX = 1000;
 const ALLOWANCE_PER_SECOND = 100;
 const DEAD_CHECK_MS = 5_000;
@@ -225,8 +228,8 @@ class Connection implements CallConnection {
 }
 
 /**
- * Tracks the memory of all calls without a login. Over the limit, the connection that uses the most is closed, so that
- * health checks still get through.
+ * Tracks the memory of all calls without a login. When the total exceeds the limit, the connection that uses the most
+ * is closed. Rejecting new calls instead would also reject health checks.
  */
 class AnonymousBudget {
   private readonly held = new Map<Connection, number>();

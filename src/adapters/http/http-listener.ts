@@ -1,8 +1,8 @@
 /**
  * The HTTP listener, built on `node:http`.
  *
- * A process supervisor kills the node if `/healthz` doesn't respond, so a new connection is always accepted. At the
- * connection limit, another connection is closed instead (see `Connections`).
+ * A new connection is always accepted, because it may be a health check, and a process supervisor kills the node if
+ * `/healthz` doesn't respond. At the connection limit, another connection is closed instead (see `Connections`).
  *
  * A connection's requests are served one at a time, so pipelined writes stay in order, and the connection limit also
  * bounds the work in progress.
@@ -132,8 +132,8 @@ function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakS
 }
 
 /**
- * This fraction of the connection limit is reserved for connections that haven't logged in. Without the reserve, at the
- * limit each new connection would evict the previous new one before that one could log in.
+ * This fraction of the connection limit is reserved for connections that haven't logged in. Otherwise, once the limit
+ * is reached, each new connection would be evicted by the next one before it could log in.
  */
 const NEWCOMER_SHARE = 1 / 16;
 

@@ -4,11 +4,13 @@
  *
  *   dialer    offer
  *   listener  offer
- *   dialer    [public key] | MAC of "dialer", both offers, and the start of this message
- *   listener  [public key | its secret, encrypted] | MAC of "listener", all earlier messages, and the start of this one
+ *   dialer    [public key] | MAC of "dialer", both offers, and the part in brackets
+ *   listener  [public key | its secret, encrypted] | MAC of "listener", all earlier messages, and the part in brackets
  *
- * The parts in brackets are present only when the dialer is fetching the secret. Each side is a generator that yields
- * the number of bytes that it needs next, so the same code runs on sockets and in the simulator.
+ * An offer (`KeyOffer`) identifies the cluster secret and join token that its sender has, without revealing them. The
+ * two offers determine which key is used. The parts in brackets are present only when the dialer is fetching the
+ * secret. Each side is a generator that yields the number of bytes that it needs next, so the same code runs on sockets
+ * and in the simulator.
  *
  * Invariant: until the dialer has proven that it has the key, the listener reads a fixed number of bytes, computes only
  * a few hashes, and sends nothing but its offer.

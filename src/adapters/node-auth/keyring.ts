@@ -130,7 +130,7 @@ export abstract class Keyring implements NodeAuthenticator {
     return outcome;
   }
 
-  /** Whether the other side can connect without a key. */
+  /** Whether the other side can connect without the cluster secret or a join token. */
   private isOpen(isCertified: boolean): boolean {
     return this.deps.token === null && (this.deps.isLocal || isCertified);
   }
@@ -150,7 +150,10 @@ export abstract class Keyring implements NodeAuthenticator {
     logger.warn('a connection between nodes was rejected', { [direction]: address, reason, text });
   }
 
-  /** Returns what is wrong with this server's join token, or null. A node that has the agreed secret needs no token. */
+  /**
+   * Returns what is wrong with this server's join token, or null. A node needs no token once it has the cluster secret
+   * that the members have agreed on.
+   */
   private tokenProblem(): string | null {
     const stage = this.#credentials.secret?.stage;
     if (stage === 'agreed') return null;

@@ -15,7 +15,7 @@ import { Keyring, type KeyringDeps } from './keyring.js';
 const HANDSHAKE_MS = 2000;
 
 export class SocketAuthenticator extends Keyring {
-  /** Dialers for fetching the secret, keyed by member address. */
+  /** Dialers for fetching the cluster secret from a member node, keyed by that node's address. */
   private readonly dialers = new Map<string, PeerDialer>();
 
   constructor(
@@ -57,7 +57,7 @@ export class SocketAuthenticator extends Keyring {
     });
   }
 
-  /** Authenticates an incoming connection that starts with an offer. */
+  /** Authenticates an incoming connection that starts with an offer, the first message of the handshake. */
   check(socket: Socket, accepted: () => void): void {
     const handshake = this.listen(socket.remoteAddress ?? '', isCertified(socket), (bytes) =>
       socket.write(bytes),

@@ -184,8 +184,8 @@ function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
  */
 const SEGMENT_BYTES = 132 * 1024;
 /**
- * How many unsent bytes the socket may hold. It is the size of one piece of a large frame. With more, small frames
- * would wait longer.
+ * How many unsent bytes the socket may hold. It is the size of one piece of a large frame. A higher limit would make
+ * small frames wait longer.
  */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
 /** Free segments to keep for later turns (2 MiB). */
@@ -221,7 +221,8 @@ export class SegmentPool {
  * that is passed to the socket. Small frames share segments, so that all of a turn's frames go out in one write. A
  * large frame is cut into pieces only as the socket accepts them, so the work is spread over time.
  *
- * There are two lanes:
+ * Forward frames carry client commands and gossip, and the bulk channel carries checkpoints (ports/peer-network.ts).
+ * The queue has two lanes:
  *   - `express` holds segments of small frames. On the bulk channel it also holds the large frames, in order.
  *   - `large` holds large Raft frames. It also holds forward frames that are large, that arrive while `express` is
  *     long, or that follow such a frame. A piece is sent whenever `express` is empty. Forward frames therefore stay in

@@ -471,9 +471,9 @@ const ABSENT_BACKOFF_MS_MAX = 10_000;
 const STABLE_MS = 1000;
 
 /**
- * Returns the bytes in the outbox that count toward a channel's queue limit. Frames from `sendLarge` don't count. For
- * the forward channel, only frames in the outbox's `large` lane count. If there are any, `PIECE_BYTES_MAX` is added to
- * allow for the small frames that are queued ahead of them.
+ * Returns the bytes in the outbox that count toward a channel's queue limit. Frames from `sendLarge` don't count. The
+ * forward channel counts only those of its frames that wait in `Outbox.large`. If there are any, `PIECE_BYTES_MAX` is
+ * added to allow for the small frames that are queued ahead of them.
  */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
@@ -513,7 +513,7 @@ export interface LinkDeps {
  *   - The link is up once the other node has accepted the outgoing connection.
  *   - The link breaks when either connection closes, or when the other node opens a new one because it lost the old
  *     one. Both connections are then closed, and each node reopens its own. Neither side keeps an old connection, so
- *     they can't keep breaking each other's.
+ *     the two nodes can't get into a loop in which each reconnect causes another.
  *
  * For example:
  *   1. A and B are linked by A's connection a1 and B's connection b1. b1 breaks, and B doesn't notice.

@@ -43,7 +43,8 @@ export const autogroup: Autogroup = {
  *
  * This uses Linux autogroups (see sched(7)), the only priority that an unprivileged process can lower and then raise
  * again. It applies to a whole session, so it is changed only if this process is the session leader, as it is under
- * supervisors and `quorate dev`. In other cases, and where cgroups are used instead, nothing changes.
+ * supervisors and `quorate dev`. The call has no effect in other processes, or where the kernel divides CPU time by
+ * cgroup instead of by autogroup.
  *
  * Call this before anything else. A priority that a user has set is left unchanged.
  */

@@ -15,8 +15,8 @@ export function keepYoungGenerationSmall(): void {
 }
 
 /**
- * Collects the old generation once it has grown, including its buffers, to three times its size after the last
- * collection. By default, V8 schedules collections based on how fast the program produces garbage. With that default, a
+ * Collects the old generation once it is three times as large as it was after the last collection. Both sizes include
+ * buffers. By default, V8 schedules collections based on how fast the program produces garbage. With that default, a
  * node streaming a checkpoint collected up to three times a second, at 20 to 50 ms of CPU time each, even though the
  * garbage was only buffers.
  */
@@ -67,9 +67,9 @@ export class BufferGrowth {
 }
 
 /**
- * Limits the memory held by dead buffers. V8 frees old buffers only after buffers have grown by 64 MiB since its last
- * marking. On a node with little memory, 64 MiB is a fifth of the memory limit. Memory that is freed late also
- * fragments the C library's heap.
+ * Limits the memory held by dead buffers. V8 frees buffers in the old generation only after the total size of all
+ * buffers has grown by 64 MiB since the last marking. On a node with little memory, 64 MiB is a fifth of the memory
+ * limit. Memory that is freed late also fragments the C library's heap.
  *
  * V8 has no setting for this, but it counts a buffer's size when the buffer is created. So whenever buffers have grown
  * by `growthBytesMax`, this function creates a 64 MiB buffer and drops it. The buffer is never written, so it uses no
@@ -95,8 +95,8 @@ const IDLE_CHECK_MS = 500;
 const IDLE_SHARE_MAX = 0.1;
 const IDLE_CHECKS = 4;
 /**
- * A collection needs at least this much memory growth to be worthwhile, because the young generation has to grow again
- * afterward.
+ * An idle collection runs only if memory has grown by at least this much. It has a cost: it shrinks the young
+ * generation, which then has to grow again.
  */
 const GROWTH_BYTES_MIN = 16 * 1024 * 1024;
 

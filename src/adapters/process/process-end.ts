@@ -125,8 +125,9 @@ export function endOnUncaught(fatal: Fatal): void {
  * Calls `onRequest` the first time the process is asked to stop. A second signal exits immediately, except in a
  * supervised process. If `reload` is given, SIGHUP calls it instead of stopping.
  *
- * If `watchParent` is true, the end of standard input is also a stop request. If it is `channel`, the process is
- * supervised, and losing the channel to the supervisor is a stop request.
+ * If `watchParent` is true, the end of standard input is also a stop request. If `watchParent` is `'channel'`, the
+ * process is supervised: it is one of a server's several processes (`--processes`). Losing the IPC channel to the
+ * supervisor is then a stop request.
  */
 export function onStopRequest(
   watchParent: boolean | 'channel',

@@ -1,4 +1,4 @@
-/** The serialization formats of SDK values in Node.js: the portable formats, plus DEFLATE. */
+/** The serialization formats of SDK values in Node.js: those that also work in browsers, plus DEFLATE. */
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import type { ValueFormats } from '../../ports/index.js';
 import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-formats.js';

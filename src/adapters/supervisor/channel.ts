@@ -1,4 +1,7 @@
-/** The messages between a supervisor and its processes (docs/decisions/0053-processes.md), and the process's end of the channel. */
+/**
+ * Defines the IPC messages between a supervisor and its child processes (docs/decisions/0053-processes.md). A child
+ * uses `SupervisorChannel` to send and receive them.
+ */
 import type { Socket } from 'node:net';
 
 import type { NodeSettings } from '../../settings/index.js';

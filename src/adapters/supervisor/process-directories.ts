@@ -1,6 +1,7 @@
 /**
- * The `processes` subdirectory of a data directory. It holds the machine id, and the data of all processes except the
- * first (docs/internals/formats.md).
+ * The `processes` subdirectory of a data directory. With `--processes`, a supervisor runs several nodes on one machine,
+ * each in its own process. The subdirectory holds the data of all processes except the first
+ * (docs/internals/formats.md). It also holds the machine id, which tells the cluster that these nodes share a machine.
  */
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
@@ -33,8 +34,8 @@ export class ProcessDirectories {
   }
 
   /**
-   * Creates the directory and returns the machine id. A missing or corrupt id is regenerated, which is safe because all
-   * processes receive it at every start.
+   * Creates the directory and returns the machine id. A missing or corrupt id is regenerated, which is safe because the
+   * supervisor passes the id to all processes at every start, so they still share one id.
    */
   open(): string {
     fs.mkdirSync(this.directory, { recursive: true, mode: 0o700 });

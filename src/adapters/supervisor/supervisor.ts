@@ -26,8 +26,8 @@ const RESTART_MS_MAX = 30_000;
 /** A process that ran for this long counts as having started successfully. */
 const STEADY_MS = 60_000;
 /**
- * After a supervisor is killed, its processes hold ports and directories while they shut down. This is how long to wait
- * for them.
+ * After a supervisor is killed, its processes hold ports and directories while they shut down. A new supervisor waits
+ * this long for those processes to exit.
  */
 const PREDECESSORS_MS = 36_000;
 const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.refused];
@@ -37,6 +37,7 @@ const HTTP_LISTENER = 0;
 export interface SupervisorDeps {
   /** The numbers of the processes to start, ascending from 1. Those above `count` must leave the cluster. */
   readonly numbers: readonly number[];
+  /** The number of processes that the server should have. */
   readonly count: number;
   /** Processes that haven't stopped within this time are killed. */
   readonly stopMsMax: number;
@@ -85,7 +86,7 @@ export class Supervisor {
     for (const slot of this.slots.slice(0, 1)) this.run(slot);
   }
 
-  /** Stops all processes at the same time, so that leadership moves to other machines. */
+  /** Stops all processes at once, so that they transfer leadership to other machines rather than to each other. */
   stop(): void {
     if (this.phase === 'stopping') return;
     this.phase = 'stopping';

@@ -76,8 +76,8 @@ export function closeServer(server: Server, done: () => void): void {
 }
 
 /**
- * `done` gets the first `count` bytes, or null if they don't arrive in time or the other side ends the stream first. It
- * isn't called if the socket is closed.
+ * Reads the first `count` bytes without consuming them. `done` gets the bytes, or null if they don't arrive in time or
+ * the other side ends the stream first. `done` isn't called if the socket is closed.
  */
 export function peekFirstBytes(
   socket: Socket,

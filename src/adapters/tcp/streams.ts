@@ -145,8 +145,9 @@ const slab = new Slab();
 // time, that costs as much as the command itself.
 //
 // Node supports a custom read buffer only for outgoing sockets (`onread` in `net.connect`), not for accepted ones, so
-// this code uses the socket's undocumented native handle. It falls back to streams with TLS, or if the handle isn't as
-// expected. Streams always handle end of input, errors, and bytes that can't be delivered or written immediately.
+// this code uses the socket's undocumented native handle. It falls back to Node's streams if the socket uses TLS or the
+// handle isn't as expected. Even on the fast path, Node's streams handle end of input, errors, and bytes that can't be
+// delivered or written immediately.
 
 /** Look the function up once, because in the bundled program every use of an import from `node:fs` is a slow lookup. */
 const { writeSync } = fs;
@@ -227,7 +228,8 @@ export class DirectWriter {
    */
   write(bytes: Uint8Array, length: number): number {
     const { socket } = this;
-    // A half-closed socket may have a timeout, which is reset only by writes that go through the stream.
+    // Don't write directly to a half-closed socket (`readableEnded`). It may have an idle timeout, which only
+    // `socket.write` resets.
     if (
       socket.writableLength > 0 ||
       socket.destroyed ||

@@ -156,9 +156,9 @@ interface ClientTrace {
 }
 
 /**
- * Reports individual requests in two places: in the log while the `request` component is at `debug`, and to an
- * administrator who is tracing a client. The tracer records spans for these requests as it does for sampled requests. A
- * request's trace id is its correlation id.
+ * Logs individual requests while the `request` component's log level is `debug`. Also collects the requests of any
+ * client that an administrator is tracing. The tracer records spans for these requests as it does for sampled requests.
+ * A request's trace id is its correlation id.
  *
  * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A client's
  * trace expires `LEASE_MS` after it was last fetched. Tracing a client never writes its commands or keys to the log.

@@ -14,7 +14,7 @@ import {
 } from '../../base/index.js';
 
 const PREFIX = 'quorate_';
-/** Rendering yields to other work after each time slice of this length, because it takes 5 to 10 ms with 16 shards. */
+/** Rendering all metrics takes 5 to 10 ms with 16 shards, so it yields to other work after each slice this long. */
 const SLICE_MS = 0.5;
 
 interface Sample {

@@ -108,7 +108,7 @@ export function isValidFor(certificate: X509Certificate, host: string): boolean 
 /**
  * Whether the certificate is for a node. Client certificates come from the same CA, but only node certificates have the
  * `serverAuth` purpose. Some certificates list no purposes at all, which is the default of `openssl x509 -req`. Such a
- * certificate counts as a node's only if it has a host as a subject alternative name.
+ * certificate counts as a node certificate only if its subject alternative names include a host name or an IP address.
  */
 export function isNodeCertificate(certificate: X509Certificate): boolean {
   if ((certificate.keyUsage as unknown) !== undefined) return hasPurpose(certificate, 'serverAuth');

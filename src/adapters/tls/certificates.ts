@@ -164,9 +164,9 @@ export interface CertificateWatch {
  * Polls the certificate files every few seconds, and reloads them when they change. File system events would miss some
  * changes, such as those on network disks, or when a directory is swapped through a symlink, as Kubernetes does.
  *
- * A certificate and its key are two files, so a change takes effect only once nothing has changed since the previous
- * poll. Rejected files are retried at every poll, because a certificate that isn't valid yet becomes valid without
- * changing.
+ * A certificate and its key are two files, and a poll may happen when only one has been replaced. So the files are
+ * reloaded only after two polls in a row find them the same. Rejected files are retried at every poll, because a
+ * certificate that isn't valid yet becomes valid without changing.
  *
  * `onReload` is called when files were loaded or failed to load (see `certificates.problems`).
  */

@@ -39,7 +39,10 @@ export interface GrpcLimits {
 /** The node's slow log. */
 export interface SlowOperationLog {
   isSlow(durationMs: number): boolean;
-  /** Whether to keep the key of an operation that starts now. Keys are kept only for a while after a slow operation. */
+  /**
+   * Whether to copy the key of an operation that starts now, in case the operation turns out to be slow. This is true
+   * only if another operation was slow recently.
+   */
   remembersKeys(nowMs: MonoMs): boolean;
   /** Reports a slow operation. `key` is null if the key was not kept. */
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void;

@@ -81,7 +81,9 @@ export class CommandCall implements CallCounts {
   key: Uint8Array = EMPTY_BYTES;
   keyAt = 0;
   isWrite = false;
-  /** True if the client routed the call by a key other than its first key. Such a call must not be submitted. */
+  /**
+   * True if the client routed the call by a key other than the command's first key. Such a call must not be submitted.
+   */
   isMisrouted = false;
   /** The slot of the first key, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
@@ -201,7 +203,8 @@ export class CommandCall implements CallCounts {
   }
 
   /**
-   * Replaces a write's reply that is too large to send. Returning a failure would imply that the write had no effect.
+   * Replaces a write's reply that is too large to send with an error reply. The operation still counts as applied,
+   * because a failed operation would imply that the write had no effect.
    */
   dropReply(): void {
     const w = new WireWriter(128);

@@ -25,7 +25,8 @@ export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
 };
 
 /**
- * Which cache metrics each kind of operation counts toward. A generic call takes this from its command's definition.
+ * Which cache metrics each kind of operation counts toward. A generic call (`OperationKind.call`) can run many
+ * different commands, so the definition of its command decides.
  */
 const CACHE_USES: Readonly<Partial<Record<OperationKind, CacheUse>>> = {
   [OperationKind.get]: 'get',

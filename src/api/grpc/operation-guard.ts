@@ -101,7 +101,9 @@ export class OperationGuard {
     return refusal;
   }
 
-  /** Checks the permissions for a generic call, as the Redis front end does. */
+  /**
+   * Checks the permissions for a generic call (a Redis command sent over gRPC or HTTP), as the Redis front end does.
+   */
   checkCommand(request: Correlated, command: Command, args: Arguments): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (this.ended !== null || !isChecked) return this.ended;
@@ -114,7 +116,8 @@ export class OperationGuard {
   }
 
   /**
-   * Call this just before submitting a generic call. Returns the event to `record`, or null if the call isn't audited.
+   * Call this just before submitting a generic call. Returns the audit event to pass to `record`, or null if the call
+   * isn't audited.
    */
   onCommand(
     request: Correlated,
@@ -194,7 +197,7 @@ export class OperationGuard {
     this.login.principal.chargeReply(bytes);
   }
 
-  /** Returns the event to `record` once the operation has its result, or null if the operation isn't audited. */
+  /** Returns an audit event, or null if the operation isn't audited. Pass it to `record` once the result is known. */
   sample(
     request: Correlated,
     { kind, keyStart, keyEnd }: KeyOperation,

@@ -146,7 +146,8 @@ export class UnexpectedResult extends Error {}
 
 /**
  * Decodes an operation's outcome from the state machine's result (kv/encoding/result.ts). All of a server's calls share
- * one instance, which holds the most recently decoded outcome. The value is stored as a position in the result's bytes.
+ * one instance, which holds the most recently decoded outcome. A key's value isn't copied: the outcome points into the
+ * result's bytes.
  */
 export class OperationOutcome {
   /**

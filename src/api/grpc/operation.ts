@@ -163,8 +163,9 @@ const SESSION_OF_OTHER_ROUTING: Refusal = {
 };
 
 /**
- * Checks a session write that doesn't specify its shard. Only the shard that applied a write can recognize a retry, so
- * all attempts must be routed the same way.
+ * Rejects a session write if the routing of keys to shards has changed since the session was opened. This check is for
+ * writes that don't specify their shard. Only the shard that applied a write can recognize a retry, so all attempts
+ * must be routed the same way.
  */
 export function routingRefusal(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
   return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
@@ -284,8 +285,8 @@ export function encodeWithSession(
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
       : encodeOwn(inSession ? HeaderFlag.session : 0);
-  // There are two cases in which a generic call has no session fields to fill in: its command is a read, or it won't be
-  // submitted and `scratch` is empty.
+  // A `call` operation (command-call.ts) may have no session fields to fill in. Either its command is a read, or there
+  // is no command to submit and `scratch` is empty.
   if (refusal !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
     return refusal;
   sessionFields.session = header.session;

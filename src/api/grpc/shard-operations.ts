@@ -119,7 +119,7 @@ export class ShardOperation {
   slot: Slot = 0;
   /**
    * True if the operation applies to all of its shard's keys. That is the case for a clear, and for an empty
-   * transaction that only checks its `writer` token (see cache.proto).
+   * transaction that only checks whether its `writer` may write to the read-only shard (see cache.proto).
    */
   isOnAllKeys = false;
   private database = 0;
@@ -218,7 +218,8 @@ export class ShardOperation {
     this.isOnAllKeys = true;
     const map = this.deps.directory.map();
     const named = map.shard(op.shard);
-    // The client and this node may both have missed a hand-over, so have the shard check that it still owns these keys.
+    // The client and this node may both have an outdated shard map, so have the shard check that it owns exactly the
+    // keys that this node's map assigns to it.
     if (named !== null) encodeFlushOf(w, { ...named, placements: map.placements }, headerFlags);
     else beginCall(w, FLUSHDB, headerFlags);
     this.audit(this.guard.eventOf(this.request, FLUSHDB, allKeys));
@@ -366,9 +367,9 @@ export class ShardOperation {
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    // Hide the versions if the transaction ran across shards. Its results then come from a trial run, so their versions
-    // aren't the keys' real versions. Check the keys' shards again, because a hand-over may have separated the keys
-    // since the transaction was submitted.
+    // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
+    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a hand-over may
+    // have separated the keys since the transaction was submitted.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {

@@ -3,20 +3,23 @@
  * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). It decides which shards to read and what to send to the
  * client.
  *
- * A read of a shard's change feed stops just before a hand-over of watched keys. The watch waits until every shard has
- * either stopped like this or has no hand-over ahead. Then all shards that took part in the earliest hand-over move
- * past it together. That way, a key's events from its old shard come before the events from its new shard.
+ * A hand-over is a transfer of keys between shards. A read of a shard's change feed stops just before a hand-over of
+ * watched keys. The watch waits until every shard that has such a hand-over ahead has stopped. Then all shards that
+ * took part in the earliest hand-over move past it together. That way, a key's events from its old shard come before
+ * the events from its new shard.
  *
  * Terms:
  * - A hand-over's `attempt` is a map version that identifies it. Later hand-overs have higher attempts.
  * - The watch's `epoch` is the map version up to which it has followed hand-overs.
  * - A shard's `epoch` is the map version at which its current key ownership took effect.
+ * - The map's routing version is the latest map version that moved any key to another shard or slot.
  * - A probe is a number that the client sends to check that it is up to date. A shard returns the number after it has
  *   sent all earlier changes.
  *
  * Invariants:
- * - Each shard's position is after the hand-overs whose attempt is below `epoch`, and before all other hand-overs.
- * - `epoch` is at most the map's routing version.
+ * - Each shard's position is after the hand-overs whose attempt is below the watch's `epoch`, and before all other
+ *   hand-overs.
+ * - The watch's `epoch` is at most the map's routing version.
  * - If a shard may have keys with missing events, the client gets `resync` for it before its next event.
  */
 import { NO_PLACEMENTS, SLOT_COUNT, type GroupId, type MapVersion } from '../../base/index.js';
@@ -101,8 +104,9 @@ export class WatchedShards {
   /** The attempt of the latest hand-over for which candidates were queried. */
   private askedAttempt: MapVersion = -1;
   private lastProbe = 0;
-  /** The highest probe that all shards have returned, and whether it may have increased. */
+  /** The highest probe that all shards have returned. */
   private returnedProbe = 0;
+  /** Whether `returnedProbe` must be computed again. */
   private hasNewProbes = false;
   /** Shards that no longer have watched keys, but whose positions the client still holds. */
   private readonly leaving = new Map<GroupId, WatchedShard>();
@@ -120,8 +124,8 @@ export class WatchedShards {
       from.length === 0 ? map.routingVersion : Math.max(...from.map(({ position }) => position.epoch));
     for (const { shard, position } of from) this.add(shard, position);
     if (this.isBehindMap) return;
-    // If there has been a hand-over, a shard that has no saved position may now own keys that the client was watching
-    // in another shard. The client may then have missed changes.
+    // A hand-over may have moved watched keys to a shard for which the client has no saved position. The client may
+    // then have missed changes in that shard.
     const hasGap = from.length > 0 && this.epoch > 0;
     this.matchMap(map, fromOldest && !hasGap ? 'oldest' : 'newest', hasGap);
   }
@@ -214,8 +218,8 @@ export class WatchedShards {
 
   /**
    * Checks the result of a shard's first read. Returns true if its position is consistent with the other shards'
-   * positions, so the caller can use the result. Returns false if the shard is a candidate, is lost or must be read
-   * again, all of which this method handles.
+   * positions, so the caller can use the result. Returns false if this method has already handled the result, because
+   * the shard is a candidate, is lost or must be read again.
    */
   private acceptsStart(shard: WatchedShard, { epoch, handOver, position }: Changes, map: ShardMap): boolean {
     // Read again later if the shard is behind the map. Do the same if the shard has a gap and is ahead of the map,

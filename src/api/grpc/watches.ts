@@ -64,7 +64,7 @@ export interface WatchesDeps {
 }
 
 /**
- * All of a node's watches. A watch is woken to read a shard whenever a key changes that may be one of its keys. It is
+ * All of a node's watches. A watch is woken to read a shard whenever one of its keys may have changed there. It is
  * also woken whenever notifications of such changes may have been lost. An unnecessary read costs time, but is never
  * incorrect.
  */
@@ -167,8 +167,9 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   }
 
   /**
-   * Rereads each shard whose Raft term has changed, so that the watches' feed positions stay in the current term. A
-   * position from an older term would become invalid if an idle shard moved to other nodes.
+   * Rereads each shard whose Raft term has changed, so that the watches' feed positions stay in the current term. If an
+   * idle shard later moves to other nodes, their feeds start at a later index, and accept an earlier position only if
+   * no change or election has occurred since.
    */
   private followLeaders(): void {
     if (this.byHash.size === 0) return;
@@ -232,7 +233,8 @@ interface WatchCallOwner {
  *
  * Invariants:
  * - Each shard has at most one read in flight, so its events are sent in order.
- * - A probe is returned only by a read that was submitted after the probe arrived.
+ * - The client can send a number, called a probe, to check that it is up to date. The probe is echoed only after a read
+ *   that was submitted after the probe arrived.
  * - Nothing is read while the client has unread responses.
  */
 class WatchCall implements MessageStreamHandler, ResultSink {

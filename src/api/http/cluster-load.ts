@@ -77,7 +77,7 @@ export const loadSchema = () => {
         diskFreeBytes: integer("The free space on the disk that holds the node's data directory."),
         logBytes: integer("The size of the Raft logs of the node's replicas."),
         connections: integer('Open client connections.'),
-        lagEntries: integer('How many entries the slowest replica lags behind a leader on this node.'),
+        lagEntries: integer('The largest replica lag, in log entries, in the groups this node leads.'),
       }),
     ),
     silent: list(

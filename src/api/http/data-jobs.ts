@@ -131,8 +131,8 @@ export function explain(job: HttpJob, options: ExplainOptions): Promise<Explanat
 }
 
 /**
- * Creates the client through which a job calls the cluster. A job is never interrupted. Instead, its calls fail once
- * the HTTP client has disconnected, which makes the job stop.
+ * Creates the client through which a job calls the cluster. Once the HTTP client has disconnected, these calls fail.
+ * That is how a job is stopped, since nothing interrupts it directly.
  */
 function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
   const { clock, timers, entropy } = job.caller.deps;

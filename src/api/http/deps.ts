@@ -18,7 +18,10 @@ import type {
 } from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
 
-/** An authenticated client. It uses the gRPC handlers, which check permissions and quotas and write the audit trail. */
+/**
+ * An authenticated HTTP client. Its requests are served by the same handlers as gRPC requests. These handlers check
+ * permissions and quotas, and write the audit trail.
+ */
 export interface ApiSession {
   readonly login: Login;
   /** A session serves one request, and all of that request's log lines have this ID. */
@@ -52,7 +55,7 @@ export interface ScratchFile {
   close(): Promise<void>;
 }
 
-/** The adapters that jobs need in addition to those that the node itself uses. */
+/** The extra adapters that jobs need. A job is an HTTP request that runs a long operation, such as a backup. */
 export interface JobAdapters extends Tar, Omit<BackupAdapters, 'openStore'> {
   /** Resolves to a .tar.gz archive. `files` maps each path to its text. */
   packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;

@@ -1,7 +1,7 @@
 /**
  * A job is an HTTP request that runs a long operation, such as a backup (docs/decisions/0069-data-over-http.md). It can
- * access only the cluster, with the caller's permissions, and its own request and response bodies. The jobs themselves
- * are in data-jobs.ts.
+ * access nothing but the cluster and its own request and response bodies, and it runs with the caller's permissions.
+ * The jobs themselves are in data-jobs.ts.
  */
 import type { Action } from '../../access/index.js';
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
@@ -23,7 +23,7 @@ import { jsonResponse } from './responses.js';
 export interface JobKind {
   readonly name: string;
   /**
-   * The permissions that are checked before the job starts, so that only authorized users can tie up the node. Each of
+   * The permissions that are checked before the job starts, so that an unauthorized user can't tie up the node. Each of
    * the job's calls is checked as well.
    */
   readonly permissions: readonly Action[];

@@ -1,7 +1,7 @@
 /**
- * Promise wrappers for the node's handlers. On failure, they all reject with a `QuorateError`. Each call starts outside
- * the promise chain, so that a broken invariant in a handler crashes the node, as it does for other protocols. Inside
- * the chain, it would look like an ordinary failed request.
+ * Promise wrappers for the node's handlers. On failure, they all reject with a `QuorateError`. Each handler is called
+ * from `timers.soon`, outside any promise. So if a handler throws because of a broken invariant, the node crashes, as
+ * it does for other protocols. A promise would catch the exception and make it look like an ordinary failed request.
  */
 import type { Action } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';

@@ -7,7 +7,9 @@ import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from 
 import { textOf, toBase64 } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
 
-/** Outcomes that are normal results in other protocols, but errors in HTTP. */
+/**
+ * Error codes that only the HTTP API has. In other protocols, a missing key or a failed condition is a normal result.
+ */
 const OWN_STATUSES = { NOT_FOUND: 404, METHOD_NOT_ALLOWED: 405, CONDITION_FAILED: 412 } as const;
 
 /**

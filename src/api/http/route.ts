@@ -71,7 +71,8 @@ export function defineRoute<Query extends z.ZodObject, Body extends z.ZodType>(
   return route as Route;
 }
 
-// Building a zod schema takes time, so routes and schemas are wrapped in functions that run on the first request.
+// Helpers for building schemas. Building a zod schema takes time, so the route files call these inside functions that
+// run on the first request, not when the module loads.
 export const text = (description: string) => z.string().describe(description);
 export const flag = (description: string) => z.boolean().describe(description);
 export const figure = (description: string) => z.number().describe(description);

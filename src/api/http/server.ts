@@ -111,8 +111,8 @@ export class HttpApi {
   }
 
   /**
-   * Starts timing a request. A request for keys gets a span, and the tracer logs it. Other requests are logged here,
-   * including streams, which get no span because they are open-ended.
+   * Starts timing a request. A request for keys gets a span, and the tracer logs it. Streams are an exception, because
+   * they are open-ended. Streams and all other requests are logged here.
    */
   private begin(
     route: Route,

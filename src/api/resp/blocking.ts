@@ -3,7 +3,7 @@
  * loop has three kinds of steps:
  *
  *   look   a linearizable read that checks whether any key is ready
- *   park   give each shard's leader a ticket, which holds the client's place in line until the leader wakes it
+ *   park   leave a ticket with each key's shard leader, to hold the client's place in line until the client is woken
  *   try    run the command itself, which never blocks inside a shard
  *
  *   start --> look --nothing--> parked --woken--> try --something--> reply
@@ -148,7 +148,10 @@ interface Part {
 
 /** A round is a set of looks or tries that are sent together. */
 interface Round {
-  /** The first request's token. Lower tokens belong to abandoned rounds, for which a rejection may still arrive. */
+  /**
+   * Requests are numbered with tokens, and this is the round's first one. Lower tokens belong to abandoned rounds, for
+   * which a rejection may still arrive.
+   */
   readonly firstToken: number;
   readonly kind: 'look' | 'try';
   /** True for a try of the whole command rather than of some of its keys. */
@@ -162,7 +165,8 @@ interface Round {
 /**
  * Returns what the command waits for if it needs a `Waiter`, and otherwise null. Any command that may block needs a
  * `Waiter`. So do these commands if their keys are in multiple shards:
- * - LMPOP and ZMPOP, because a transaction couldn't put the popped elements back if the client disconnected.
+ * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be put back when
+ *   the client disconnects.
  * - XREAD on a listener that doesn't run cross-shard commands atomically.
  *
  * @throws ArgumentError
@@ -196,8 +200,8 @@ export class Waiter implements ResultSink, TicketHolder {
   /** True if the first try took an element, so more elements may be available. */
   hasServedAtOnce = false;
   /**
-   * True once a look or try has shown that all keys were empty. Until then, the command reports the same errors as a
-   * new command.
+   * True once a look or try has shown that all keys were empty. Until then, the command doesn't count as having waited,
+   * so a key of the wrong type causes the usual WRONGTYPE error.
    */
   private hasSeenNothing = false;
   private isOver = false;
@@ -216,8 +220,8 @@ export class Waiter implements ResultSink, TicketHolder {
   private routingVersion = -1;
   /**
    * True if the client was already waiting, and the look in flight was sent because of a new shard map. Such a look
-   * only waits until the shards serve the keys again, and doesn't lead to a try. The client parks instead, so that the
-   * shards' leaders wake the waiting clients in order.
+   * only confirms that the shards serve the keys again, and doesn't lead to a try even if a key is ready. The client
+   * parks instead, so that the shards' leaders wake the waiting clients in order.
    */
   private isFollowingKeys = false;
   private round: Round | null = null;
@@ -327,8 +331,8 @@ export class Waiter implements ResultSink, TicketHolder {
   // Keys and shards.
 
   /**
-   * Groups the keys by shard, unless the existing groups are still valid. Returns false if the command has ended or has
-   * to wait.
+   * Groups the keys by shard, unless the existing groups are still valid. Returns false after ending the command with
+   * an error, if it needs a cross-shard transaction and the listener doesn't allow one.
    */
   private plan(): boolean {
     const { gateway, tickets } = this.deps;
@@ -385,7 +389,7 @@ export class Waiter implements ResultSink, TicketHolder {
     return this.call.subarray(this.args.start(at), this.args.end(at));
   }
 
-  /** Returns the ID to read after, or null if the key isn't a stream. */
+  /** Returns the stream ID after which the command reads, or null if the command doesn't read streams. */
   private idOf(keyAt: number): Uint8Array | null {
     const { condition, firstAt, endAt } = this.wait;
     if (condition !== 'stream' && condition !== 'group') return null;
@@ -518,7 +522,7 @@ export class Waiter implements ResultSink, TicketHolder {
     this.setTimer();
   }
 
-  /** Sends the command separately for each of these keys, or unchanged if `keys` is null. */
+  /** Sends a single-key copy of the command for each of `keys`. If `keys` is null, sends the original command. */
   private try(keys: readonly number[] | null): void {
     const { args, command, database, deps, wait } = this;
     this.round = null;

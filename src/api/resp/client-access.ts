@@ -27,7 +27,10 @@ import { CommandAudit, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
-/** Quotas never reject these commands, because that would change the meaning of the commands after them. */
+/**
+ * Quotas never reject these commands, because later commands depend on them. After a rejected SELECT, for example,
+ * pipelined commands would run in the wrong database.
+ */
 const EXEMPT_FROM_QUOTAS: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
 export interface ClientAccessDeps {

@@ -24,7 +24,10 @@ export class ClientState {
   private wanted: WantedReplies = 'on';
   /** Set by CLIENT SETNAME. Empty by default. */
   name = '';
-  /** Set by READONLY. On a `moved` listener, any replica may then serve the client's reads. */
+  /**
+   * Set by READONLY. On a listener for Redis Cluster clients (mode `moved`), any replica may then serve the client's
+   * reads.
+   */
   readOnly = false;
   /** Null while the client isn't logged in. Set by client-access.ts. */
   user: Principal | null = null;
@@ -110,7 +113,7 @@ export function isMuted(form: ReplyForm): boolean {
   return form >= MUTED;
 }
 
-// Client IDs, and the view that commands have of other connections.
+// Client IDs, and the interface through which commands inspect other connections.
 
 /** Each node has its own range of this many client IDs. */
 const IDS_PER_NODE = 10_000_000_000;

@@ -14,7 +14,7 @@ import { LISTING_BYTES_MAX } from './limits.js';
 import type { Scope } from './listener-routing.js';
 import { JobQueue, type Job } from './pubsub/sliced-work.js';
 
-/** These numbers, and those of `ClientsStatus`, are sent to other nodes. */
+/** These numbers, and those of `ClientsStatus`, are sent to other nodes, so they must not change. */
 export const ClientsAction = {
   list: 0,
   kill: 1,

@@ -121,7 +121,7 @@ export interface CommandContext {
   startScan(scan: QueryingCommand): void;
   /**
    * Available only in a transaction. Records that the shard of `slot` needs the script, and returns whether an earlier
-   * command for that shard already includes the text.
+   * command for that shard already carries the script's source code.
    */
   sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and sends their replies. */
@@ -233,7 +233,7 @@ export const ShardAccess = {
   none: 0,
   /** The command only reads the keys in its arguments, so it may be resent. */
   resendable: 1,
-  /** The command writes, or reads without specifying keys, so it must not be resent. */
+  /** The command is never resent. This applies to writes, and to reads that name no keys. */
   once: 2,
 } as const;
 export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];

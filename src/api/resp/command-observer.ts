@@ -34,9 +34,9 @@ export interface ObserverDeps {
 }
 
 export class CommandObserver implements ReplyListener {
-  /** The arguments of pending commands, by sequence. They are kept only while the slow log needs them. */
+  /** The arguments of pending commands, by sequence number. They are kept only while the slow log needs them. */
   private remembered: Map<number, readonly string[]> | null = null;
-  /** The sequence of the most recently sent command. */
+  /** The sequence number of the last command that was sent to a shard. */
   private lastSequence = -1;
 
   constructor(private readonly deps: ObserverDeps) {}
@@ -116,7 +116,7 @@ const ADMINISTRATIVE: ReadonlySet<Command> = new Set(
     .map(commandNamed),
 );
 
-/** Whether the audit trail always records the command. That includes every write to all keys, such as FLUSHALL. */
+/** Whether the audit trail always records the command. That includes writes without key arguments, such as FLUSHALL. */
 export function isAdministrative(command: Command): boolean {
   return command.id === 0 ? ADMINISTRATIVE.has(command) : command.isWrite && command.keys.length === 0;
 }
@@ -128,7 +128,7 @@ interface OpenEvent extends AuditEvent {
 /** Records one connection's commands in the audit trail, each once its reply is known. */
 export class CommandAudit {
   private current: OpenEvent | null = null;
-  /** The pending commands, by sequence. Created on first use. */
+  /** The pending commands, by sequence number. Created on first use. */
   private sent: Map<number, OpenEvent> | null = null;
   /**
    * The audit file in which the open transaction's queued commands were recorded, or null if none were. The end of the
@@ -175,7 +175,9 @@ export class CommandAudit {
     this.current = null;
   }
 
-  /** Called when the current command will get its reply later. If it has a span, its line gets the trace's ID. */
+  /**
+   * Called when the current command will get its reply later. If it has a span, its audit record gets the trace's ID.
+   */
   onSent(sequence: number, span: Span | null): void {
     if (this.current === null) return;
     const event =
@@ -254,7 +256,7 @@ const ERROR_WORD_BYTES_MAX = 32;
 export class RequestSpans {
   /** The span of the command that is being sent, or null if it isn't sampled. */
   current: Span | null = null;
-  /** The open spans, by command sequence. Most connections never have any. */
+  /** The open spans, by the command's sequence number. Most connections never have any. */
   private open: Map<number, Span> | null = null;
 
   constructor(
@@ -296,7 +298,10 @@ const ARGUMENTS_SHOWN_MAX = 32;
 const LINE_CHARACTERS_MAX = 64 * 1024;
 const HIDDEN = '(redacted)';
 const SECRET_SETTING = /pass|auth/i;
-/** The last argument that is shown for each ACL subcommand. DRYRUN contains a whole command, which may be AUTH. */
+/**
+ * For each ACL subcommand, the index of the last argument that is shown. DRYRUN's arguments are hidden because they
+ * contain a whole command, which may be AUTH.
+ */
 const ACL_LAST_SHOWN: ReadonlyMap<string, number> = new Map([
   ['dryrun', 1],
   ['deluser', Infinity],

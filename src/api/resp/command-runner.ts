@@ -1,8 +1,9 @@
 /**
  * Runs one connection's commands, and collects their replies.
  *
- * Each command is looked up in the registry and validated. Then either a node function replies to it, or it is sent to
- * shards through the gateway. Results come back by token, and `replies` puts the replies in command order.
+ * Each command is looked up in the registry and validated. Then either this node answers it directly, or it is sent to
+ * shards through the gateway. Each result comes back with a token that identifies its request, and `replies` puts the
+ * replies in command order.
  */
 import type { Tracer } from '../../ports/index.js';
 import {
@@ -105,7 +106,9 @@ export class CommandRunner
   readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
-  /** True if the last command was simply passed on to one shard, so its size is a good estimate of its cost. */
+  /**
+   * True if the last command was simply passed on to one shard. Such a command's cost can be estimated from its size.
+   */
   wasPassedOn = false;
   /** The blocking command in progress. No other command runs at the same time, and later commands wait for it. */
   waiter: Waiter | null = null;
@@ -128,7 +131,7 @@ export class CommandRunner
    * True while a node operation such as CONFIG SET is in progress. Later commands wait, so that they see its effects.
    */
   private awaitsNode = false;
-  /** The remaining work of an EXEC that takes more than one turn. */
+  /** The remaining work of an EXEC that takes more than one turn of the event loop. */
   private continuation: (() => void) | null = null;
   private isClosed = false;
   /** True once the connection is being closed for lack of permission. No more push messages are sent. */
@@ -242,8 +245,8 @@ export class CommandRunner
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
-      // A tracking client always reads from the leader. A replica may not have applied a change yet for which the
-      // client has already received an invalidation.
+      // A tracking client always reads from the leader. A follower could still return a key's old value after the
+      // client has received the invalidation for that key.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.refuse(redirect);

@@ -5,7 +5,8 @@
  *     \------------- client closes, or reads its replies too slowly ---------------------------> closed
  *
  * Invariants:
- * - The connection writes at most once per turn (`StreamTurns`).
+ * - The connection writes at most once per turn. A turn is its chance to run in an event loop iteration
+ *   (`StreamTurns`).
  * - It stops reading while too many commands are pending, too many replies are unread, or the gateway is full
  *   (stream-flow-control.ts). It resumes automatically.
  * - A closed connection holds no memory.
@@ -46,10 +47,11 @@ export interface ConnectionDeps extends CommandRunnerDeps {
 const HELD_BYTES_MAX = 16 * 1024;
 
 /**
- * The number of probes, which are single bytes of a reply that are sent `PROBE_MS` apart. They show whether a client
- * has fully closed its socket or has only half-closed it. A fully closed socket responds to any byte with a reset,
- * after which writes fail. Five probes leave enough time for a reset to get through a proxy, and every pop's reply is
- * longer than five bytes.
+ * The number of probes. If a client has disconnected, the elements that it popped (with LPOP, for example) must be put
+ * back, but a closed socket looks the same as a half-closed one. To tell them apart, the first bytes of the output are
+ * sent one at a time, `PROBE_MS` apart, as probes. A fully closed socket responds to any byte with a reset, after which
+ * writes fail. Five probes leave enough time for a reset to get through a proxy. They never deliver a whole reply to a
+ * pop, which is always longer than five bytes.
  */
 const PROBES = 5;
 export const PROBE_MS = 80;
@@ -176,8 +178,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     const { replies } = this.runner;
     replies.hasInputEnded = true;
     this.probesLeft = PROBES;
-    // If a blocking command's pop is waiting for a shard leader, closing the connection is the only way to keep it from
-    // being sent.
+    // A blocking command's pop may still be waiting for a shard leader. The client may be gone, so the pop shouldn't be
+    // sent, and only closing the connection prevents that.
     if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
@@ -419,8 +421,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * Writes bytes to the stream. If the stream has lost its connection and pops may have to be put back, closes the
-   * connection and returns false.
+   * Writes bytes to the stream. If the stream has lost its connection and popped elements may have to be put back in
+   * their keys, closes the connection and returns false.
    */
   private write(bytes: Uint8Array): boolean {
     const { output, count, pops } = this.runner.replies;
@@ -435,7 +437,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /**
    * Writes the next byte of the output as a probe. If that byte would complete a pop's reply, closes the connection
-   * instead.
+   * instead, so that the popped elements are put back rather than sent to a client that may be gone.
    */
   private probe(pops: UnwrittenPops): void {
     const { output } = this.runner.replies;

@@ -1,6 +1,7 @@
 /**
  * Validates and dispatches a command. Depending on its definition, a data command is sent to its keys' shard or to
- * every shard. If its keys are in multiple shards, it runs atomically, or as one part per shard on a `fast` listener.
+ * every shard. If its keys are in multiple shards, it normally runs atomically. On a listener with `transactions=fast`,
+ * each shard runs its part independently instead.
  */
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
@@ -36,8 +37,7 @@ import { ShardAccess, type CommandContext } from './command-context.js';
 import { AllShardsCommand } from './multi-shard/all-shards-command.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
 
-// Validation. A command that fails validation isn't sent to any shard. Most clients pipeline the commands after MULTI
-// without waiting for its reply. So if MULTI is rejected, those commands must not run as if there were no transaction.
+// Validation. A command that fails validation isn't sent to any shard.
 
 /** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
@@ -191,8 +191,9 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
 }
 
 /**
- * Replies when there is no shard to send the command to. If the shard map is known, this node just leads no shard, so
- * its keyspace is empty.
+ * Replies when there is no shard to send the command to. Either the shard map is unknown, or this node leads no shard
+ * and the listener is in `moved` mode. Such a listener covers only the shards that its node leads, so its keyspace is
+ * then empty.
  */
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');

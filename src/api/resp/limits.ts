@@ -41,8 +41,8 @@ export const OUTPUT_PIECE_BYTES = 256 * 1024;
 export const PAGE_BYTES = 2 * 1024 * 1024;
 /**
  * The assumed size of a value that hasn't been read yet. A connection's next write waits if its pending reads, at this
- * size per value, would overflow its reply buffer. A read whose reply doesn't fit is resent later, and must not see
- * that write.
+ * size per value, would overflow its reply buffer. The reason is that a read whose reply doesn't fit is resent later,
+ * and would then see a write that the client sent after it.
  */
 export const ASSUMED_VALUE_BYTES = 48 * 1024;
 

@@ -2,8 +2,8 @@
  * The two kinds of RESP listeners (the `routing` setting), and how they handle commands differently.
  *
  * A `forward` listener accepts every command, and the gateway forwards it to the shard's leader. A `moved` listener
- * behaves like a Redis Cluster node. It replies with `MOVED` if another node leads the command's slot. Commands on all
- * keys cover only the shards that this node leads, because cluster clients send them to each node.
+ * behaves like a Redis Cluster node. It replies with `MOVED` if another node leads the command's slot. Whole-keyspace
+ * commands such as DBSIZE cover only the shards that this node leads, because cluster clients send them to each node.
  *
  * During a leader change, there is no node to redirect to. Redis rejects commands in that situation, and many clients
  * pass the error on to the application. Here the command is accepted, and waits for the leader as it would on a
@@ -110,8 +110,8 @@ export class ListenerRouting {
         isPlaced ||= placement !== undefined;
       }
     }
-    // Don't redirect for a placed key. The client would compute the key's ordinary hash slot, and so would come back
-    // here after a MOVED. Let the gateway forward the command instead.
+    // Don't redirect if a placement rule, rather than the key's hash, chose the slot. The client would compute the
+    // key's ordinary hash slot, and so would come back here after a MOVED. Let the gateway forward the command instead.
     if (slot < 0 || isPlaced) return '';
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;

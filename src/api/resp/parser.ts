@@ -10,8 +10,8 @@
  *   reparsed.
  * - Memory grows with the bytes received, never with an announced length.
  * - After an error, nothing more is parsed, and the connection is closed.
- * - A well-formed command that exceeds a limit isn't such an error, because other requests may share the connection.
- *   Its bytes are discarded as they arrive.
+ * - A well-formed command that exceeds a limit doesn't close the connection, because unrelated requests may be
+ *   sharing it. The command's bytes are discarded as they arrive.
  */
 import { assert, ByteWriter, copyBytes } from '../../base/index.js';
 import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../kv/index.js';

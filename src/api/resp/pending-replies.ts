@@ -1,6 +1,6 @@
 /**
  * One connection's commands whose replies haven't been sent yet, in order. Results arrive in any order, because some
- * shards are faster than others. A reply that is ready before its turn is called early, and is encoded and buffered.
+ * shards are faster than others. An "early" reply is one that is ready before its turn. It is encoded and buffered.
  *
  *   sequence:  head (the next reply to be sent) ... tail (the next command)
  *   slot:      sequence & (capacity - 1), an index into parallel typed arrays, so that a command needs no object
@@ -8,15 +8,16 @@
  *
  * If there is no space for a read's reply, the read is postponed. Its reply is dropped, and the command is resent when
  * there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only if the client can't tell that the
- * read ran later. So a postponed read is never followed by a write, or by another read whose reply is kept.
+ * read ran later. So a read can be postponed only if no write follows it in this queue, and the replies to the reads
+ * that follow it are dropped too.
  *
  *   waiting --result in its turn--> sent
  *     | ^ \--result before its turn--> early --its turn comes--> sent
  *     v |                               |
  *   postponed <--an earlier read is postponed
  *
- * Sequences wrap around at 2^29. That keeps them within V8's small integers, and distinct from the tokens of the parts
- * of multi-shard commands (`PendingParts`).
+ * Sequences wrap around at 2^29. That keeps them within V8's small integers. A sequence is also the token that matches
+ * a result to its command. Tokens from 2^29 up are reserved for the parts of multi-shard commands (`PendingParts`).
  */
 import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index.js';
 import type { RespVersion } from '../../kv/index.js';
@@ -173,7 +174,7 @@ export class PendingReplies {
       : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
-  /** The first postponed read's row, or -1 if no read is postponed. */
+  /** The first postponed read's row in the command table, or -1 if no read is postponed. */
   get postponedRow(): number {
     return this.firstPostponed === NONE
       ? NONE
@@ -482,7 +483,7 @@ class ResendBuffer {
   }
 }
 
-/** Sends the next query of a scan's cursor. The result comes back with `token`. */
+/** A scan has one or more cursors, and each sends one query at a time. Each result comes back with its `token`. */
 export interface ScanQuerySender {
   sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void;
 }

@@ -1,9 +1,10 @@
 /**
- * Puts one connection's replies in command order. Results arrive by token, in any order. A reply whose turn has come
- * goes straight to `output`, and any other reply is buffered.
+ * Puts one connection's replies in command order. A command's number in that order is its sequence. Results arrive in
+ * any order, each with a token that identifies its command. A reply goes straight to `output` if the replies to all
+ * previous commands have. Otherwise the reply is early, and is buffered until its turn.
  *
- * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply, it
- * is dropped, and its read is resent once the client has received the earlier replies
+ * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply,
+ * the reply is dropped and its read is postponed. The read is resent once the client has received the earlier replies
  * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
  * read in pages, and each page is sent before the next page is read.
  */
@@ -97,7 +98,7 @@ export class ReplyQueue {
   private readonly pending = new PendingReplies();
   private readonly parts = new PendingParts();
   private readonly budget: ReplyBudget;
-  /** The sequence of an immediate reply that is being written before its turn, or NOT_WRITING. */
+  /** The sequence of the early reply that is being written between `begin` and `end`, or NOT_WRITING. */
   private writingSequence = NOT_WRITING;
   /** Where the reply that is being written begins. */
   private replyStart = 0;
@@ -198,7 +199,7 @@ export class ReplyQueue {
    * Adds a push message. `bytes[0, end)` is a RESP2 array, whose first byte is replaced for RESP3. The message is sent
    * after the replies to all commands so far, and never in the middle of a reply.
    *
-   * @param isUrgent Also send the message immediately, unless a reply has been partially sent.
+   * @param isUrgent Send an additional copy immediately, unless a reply has been partially sent.
    * @param isWaiting The client is in a blocking command, so the message goes before that command's reply.
    */
   push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
@@ -452,8 +453,8 @@ export class ReplyQueue {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
     if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
-    // Wait for the pending results first. They belong to later commands, but may show an older state than a read that
-    // is resent now.
+    // Wait for the pending results first, so that they are postponed too. Otherwise a later command's reply could show
+    // an older state than the resent read's reply.
     if (pending.unansweredCount > 0) return;
     let room = budget.keptBytesMax;
     while (pending.postponedCount > 0) {
@@ -560,8 +561,8 @@ class ReplyBudget {
   }
 
   /**
-   * Whether `valueCount` values might exceed the buffer limit. Some would then be read again, so no write may come in
-   * between.
+   * Whether `valueCount` values might exceed the buffer limit. Some reads would then be resent, so later writes must
+   * wait. Otherwise a resent read could see a later write.
    */
   mayBeExceededBy(valueCount: number): boolean {
     return valueCount * ASSUMED_VALUE_BYTES > this.keptBytesMax;

@@ -307,10 +307,11 @@ export interface ShardScriptsDeps {
   readonly clock: Clock;
 }
 
+/** What this node knows about one shard's copy of one script. */
 interface Lease {
   /** The shard is guaranteed to have the script until this time. */
   trustedUntilMs: MonoMs;
-  /** The first use after this time sends `storeScript`. */
+  /** The script's first use after this time asks the shard to store or renew it. */
   storeAtMs: MonoMs;
   /**
    * The shard leader's term when the lease was created. After a recovery from a lost quorum, a new leader may not have

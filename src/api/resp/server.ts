@@ -85,7 +85,7 @@ export interface RespServerDeps {
 }
 
 export interface RespServer {
-  /** Serves a new client on a listener of this kind. `isFast` is true if the listener has `transactions=fast`. */
+  /** Serves a new client. `routing` is its listener's mode, and `isFast` means the listener has `transactions=fast`. */
   accept(stream: ByteStream, routing: RespRouting, isFast?: boolean): StreamHandler;
   /** Stops accepting connections, and closes each open connection as soon as it has no pending commands. */
   closeWhenIdle(): void;
@@ -103,7 +103,7 @@ export interface RespServer {
 
 /** Redis' reply to a client that exceeds the connection limit. */
 export const TOO_MANY_CLIENTS = encodeUtf8('-ERR max number of clients reached\r\n');
-/** The maximum time that replies wait for the rest of their pipeline. */
+/** A pipeline's replies are sent in one write. This is the longest that finished replies wait for the others. */
 const HOLD_MS_MAX = 10;
 const RUN_ID_BYTES = 20;
 /** How often to sample traffic and check for idle clients. */

@@ -255,8 +255,9 @@ export interface SlowCommand extends SlowCommandSender {
 /**
  * The slow log, newest entry first. A node has one slow log for all protocols.
  *
- * Keeping every command's arguments until its reply would slow down all commands. The arguments of a client's last
- * command are still in its parser. For pipelined commands, arguments are kept only while slow commands are occurring.
+ * Keeping every command's arguments until its reply would slow down all commands. A client's last command needs no
+ * copy, because its arguments are still in the connection's parser. The arguments of pipelined commands are copied only
+ * for a short time after a slow command.
  *
  * On an overloaded node, nearly every command is slow, and logging them all would make things worse. So after a burst,
  * only a few commands per second are logged, plus those that took far longer than the previous entry.

@@ -1,9 +1,10 @@
 /**
  * One connection's pops whose replies haven't been written to its socket yet (docs/decisions/0106-kept-replies.md).
  *
- *   early --its turn comes--> in the output --passed to the stream, which writes it--> settled
+ *   early --all earlier replies are in the output--> in the output --written to the socket--> settled
  *
- * When the connection closes, a pop's elements are put back, unless its whole reply has been passed to the stream.
+ * A settled pop counts as delivered. When the connection closes, a pop's elements are put back, unless its whole reply
+ * has been passed to the socket's stream.
  */
 import type { Pop } from '../../gateway/index.js';
 

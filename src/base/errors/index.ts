@@ -119,7 +119,10 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
-  /** The shard can't store another session or reply. It would accept the same write without a session. */
+  /**
+   * The shard has no space for another session, or for another stored reply. It would accept the same write without a
+   * session.
+   */
   SESSIONS_FULL: {
     number: 48,
     retry: 'backoff',
@@ -127,7 +130,10 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
-  /** The response to `resolve` when no attempt of the write was applied. That sequence will never be applied. */
+  /**
+   * Answers a `resolve` request, which asks for the outcome of a write in a session. No attempt of that write was
+   * applied, and no write with its sequence number ever will be.
+   */
   NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
   /** A write in a session has keys in multiple shards. This attempt didn't run, and can be resent without a session. */
   SEVERAL_SHARDS: { number: 50, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },

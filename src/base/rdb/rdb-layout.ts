@@ -1,8 +1,8 @@
 /**
  * Building blocks for layouts, which describe how an RDB value is parsed. A value may be larger than memory, and
- * RESTORE must be able to pause. A layout is therefore a generator of small steps, which a driver (rdb-reader.ts or
- * RESTORE) runs one at a time. The layout also yields the elements that it decodes (base/elements.ts). They may be
- * views of the strings that the driver has read.
+ * RESTORE must be able to pause. A layout is therefore a generator of small steps. The code that runs the steps, one at
+ * a time, is called the driver (rdb-reader.ts or RESTORE). The layout also yields the elements that it decodes
+ * (base/elements.ts). An element may share its memory with a string that the driver has read.
  */
 import { EMPTY_BYTES, type ByteReader } from '../bytes.js';
 import type { Element } from '../elements.js';

@@ -14,7 +14,7 @@
 import { ByteReader, ByteWriter, encodeUtf8 } from '../bytes.js';
 import { MalformedRdb, putLittleEndian, readLength, readLittleEndian, readSigned } from './rdb-strings.js';
 
-/** Either a view of a string, or an integer that represents its decimal text. */
+/** A view of a string's bytes, or an integer. The integer 42 stands for the string "42". */
 export type PackedItem = Uint8Array | number | bigint;
 export type PackedItems = Generator<PackedItem, void>;
 
@@ -121,9 +121,8 @@ export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
     const start = w.length;
     putListpackItem(w, item);
     const length = w.length - start;
-    // The item's length follows in groups of 7 bits. If it exactly fills two or more groups with ones (16,383, for
-    // example), Redis 7.0 uses an extra group, and later versions don't. No encoding works for both, so this follows
-    // Redis 7.0.
+    // The item's length follows in groups of 7 bits. For a length of 2^14 - 1, 2^21 - 1 and so on, Redis 7.0 uses an
+    // extra group, and later versions don't. No encoding works for both, so this follows Redis 7.0.
     let groups = 1;
     while (length >= 128 ** groups - (groups === 1 ? 0 : 1)) groups++;
     for (let i = groups - 1; i >= 0; i--) w.u8(((length >>> (7 * i)) & 127) | (i === groups - 1 ? 0 : 128));

@@ -1,6 +1,6 @@
 /**
- * Parses a Redis or Valkey RDB file that arrives in chunks of any size. It buffers at most one string, and returns
- * collections as portable pieces (base/elements.ts).
+ * Parses a Redis or Valkey RDB file that arrives in chunks of any size. It buffers at most one string, and returns each
+ * collection in pieces of bounded size, in the format of base/elements.ts.
  *
  *   "REDIS" and 4 digits, or "VALKEY" and 3 digits
  *   | (u8 opcode | operands, or u8 type | key | value)…
@@ -221,8 +221,8 @@ export class RdbReader {
   private addElement(element: Element): void {
     if (this.collection === null || this.value.problem !== null) return;
     const { entry, pieces } = this.collection;
-    // An element can be too large even though every string in the file fit, because a stream's block stores shared
-    // field names only once.
+    // An element can be too large even though every string in the file was within the limit. A stream's block in the
+    // file stores shared field names only once, but each element gets its own copy of them.
     if (bytesOfElement(element) > this.stringBytesMax) return void (this.value.problem = TOO_LARGE);
     if (!pieces.fits(element)) this.addEntry({ ...entry, ...pieces.take(false) });
     pieces.add(element);

@@ -1,6 +1,7 @@
 /**
  * Converts streams between RDB and their portable form (base/elements.ts). Below, `n` is a length, a time is 8
- * little-endian bytes, and a raw id is two big-endian u64s. A superscript is the first version that has the field.
+ * little-endian bytes, and a raw id is two big-endian u64s. RDB has five versions of the stream encoding, and a
+ * superscript gives the first version that has the field.
  *
  *   stream: n | (string raw id | string block)… | n entries | id last | ² id first | ² id highest deleted | ² n added
  *              | n | group… | ⁴ idempotent producers

@@ -5,7 +5,7 @@
  *           01llllll llllllll                     14 bits
  *           10000000 u32, 10000001 u64
  *   string: length | bytes
- *           11000000 i8, 11000001 i16, 11000010 i32   a little-endian integer that represents its decimal text
+ *           11000000 i8, 11000001 i16, 11000010 i32   a decimal string, stored as a little-endian integer
  *           11000011                              compressed length | length | bytes (lzf.ts)
  *
  * The readers throw `ShortBytesError` if the input is incomplete, and `MalformedRdb` if it is invalid.

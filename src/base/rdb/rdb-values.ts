@@ -219,8 +219,8 @@ const WRITTEN_TYPES: Readonly<Record<CollectionType, number>> = {
 };
 
 /**
- * Writes a stored collection's type and value. It yields after each element, and keeps no view of an element across a
- * yield.
+ * Writes a stored collection's type and value. It yields after each element, and keeps no reference to an element's
+ * bytes across a yield.
  */
 export function* putCollection(
   w: ByteWriter,

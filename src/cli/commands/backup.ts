@@ -48,7 +48,7 @@ function keyFileOption(help: string): Option {
 function backupOption(): Option {
   return new Option(
     '--backup <ID>',
-    "the backup to use (default: the latest); with --at, it only selects which cluster's archive to use",
+    'the backup to use (default: the latest); with --at, use the archive of the cluster that this backup came from',
   );
 }
 
@@ -430,8 +430,9 @@ async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<
 }
 
 const RESTORE_HELP = `
-Without --into, the cluster must be empty, but it can have any number of nodes, shards and replicas. It rejects all clients
-until the restore finishes. It also gets the backup's settings, rules and users, except those that it already defines.
+Without --into, the cluster must be empty, but it can have any number of nodes, shards and replicas. The cluster
+rejects all clients until the restore finishes. The backup's settings, rules and users are restored too, except those
+that the cluster already defines.
 With --into, the cluster keeps serving clients, and only keys are restored.
 All files are checked before anything is written. To resume an interrupted restore, run the same command again. To cancel
 it, use --abort. This machine must be able to reach every node. If the cluster has users, you need the admin role.

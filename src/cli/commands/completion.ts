@@ -61,8 +61,8 @@ const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
 /**
- * All completion scripts work the same way. The commands among the typed words form a path, and each path has its own
- * subcommands and flags. After a flag that takes a value, the shell completes file names.
+ * All completion scripts work the same way. They join the command names typed so far into a path, such as `node/show`,
+ * and offer that path's subcommands and flags. After a flag that takes a value, the shell completes file names.
  */
 function completionScript(shell: Shell, tree: readonly CommandNode[]): string {
   return { bash: bashScript, zsh: zshScript, fish: fishScript }[shell](tree);

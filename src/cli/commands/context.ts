@@ -1,5 +1,6 @@
 /**
- * `quorate context`: saves a cluster's addresses and certificates under a name, so that other commands don't need them.
+ * `quorate context`: saves a cluster's addresses and certificates under a name, so that you don't have to pass them to
+ * every command.
  */
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';

@@ -228,8 +228,8 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
 }
 
 /**
- * Creates a file that only its owner can read, before the work starts. Never overwrites a file, and removes the new
- * file if `contentOf` fails.
+ * Creates a file that only its owner can read, and then calls `contentOf`, so a bad path fails before the slow work
+ * starts. Never overwrites a file, and removes the new file if `contentOf` fails.
  */
 async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>): Promise<number> {
   const refuse = (error: NodeJS.ErrnoException): never => {

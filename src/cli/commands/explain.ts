@@ -10,9 +10,11 @@ import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
-For a missing key, the command searches the shard's recent changes for the cause, and each node's recent delete requests for
-the client that deleted it. Both histories are short. You need the quorate|trace permission, which the admin role has, to see
-that client, or to see the tier of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
+If the key is missing, the command searches the shard's recent changes for the cause. It also searches each node's
+recent delete requests for the client that deleted the key. Both histories are short.
+
+To see that client, you need the quorate|trace permission, which the admin role has. You also need it to see the tier
+(memory or disk) of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster

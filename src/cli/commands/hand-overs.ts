@@ -29,7 +29,7 @@ interface SplitFlags extends HandOverFlags {
 }
 
 const COMMON_HELP = `
-Clients keep reading and writing while the keys are copied. Commands on the moving keys wait briefly at the end.
+Clients keep reading and writing while the keys are copied. When the copy ends, commands on those keys wait briefly.
 Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pauses and aborts it.
 With --dry-run, the exit code is 3 if the cluster would reject the command. See docs/operations/scaling.md.`;
 

@@ -23,8 +23,8 @@ const RETRY_MS = 250;
 /** A call that has been pending for longer than this has reached a node, because a refused connection fails sooner. */
 const REFUSED_MS = 2_000;
 /**
- * With `--if-needed`, the longest time that one request makes a node wait for the other nodes. It is short, so that no
- * request outlives the command by much.
+ * With `--if-needed`, how long the node that receives an `init` request may wait for the other nodes to start. The time
+ * is short, so that the node doesn't keep waiting long after this command has exited.
  */
 const ATTEMPT_MS = 5_000;
 const ATTEMPT_PAUSE_MS = 1_000;

@@ -88,8 +88,8 @@ function whyNoValue({ kind, tags }: InspectedEntry): string | null {
 }
 
 /**
- * Formats the value as JSON if that is lossless, otherwise in JavaScript notation. Raw bytes, JSON and the output of
- * other codecs are returned unchanged.
+ * Formats a value of the `msgpack` or `structured` codec as JSON if that is lossless, otherwise in JavaScript notation.
+ * For any other codec, returns the codec's output unchanged.
  */
 function readableValue(entry: InspectedEntry): Uint8Array {
   try {

@@ -55,7 +55,7 @@ const IMPORT_HELP = `
 Copies strings, lists, hashes, sets, sorted sets and streams with their TTLs. Keys of other types are skipped and reported.
 The cluster must be empty, and it is read-only until the import finishes. If an import is interrupted, run it again.
 With --follow, the cluster stays read-only and receives all changes until you run \`quorate promote\`.
-Exits with 1, and prints the reason, if any key was skipped or the source may contain only part of the data.
+Exits with 1, and prints the reason, if any key was skipped or the copy may be incomplete.
 See docs/guides/migration.md.`;
 
 export function defineImport(command: Command, { cluster }: CommandSetup): void {
@@ -278,7 +278,7 @@ interface FollowFlags extends SourceOptions {
 
 const FOLLOW_HELP = `
 The cluster selected by --context or --endpoint becomes the copy. It serves reads but rejects writes until you run
-\`quorate promote\`, and this command runs until then. You can kill the command at any time; it resumes when restarted.
+\`quorate promote\`. This command runs until then. You can kill it at any time; it resumes when restarted.
 \`quorate status\` shows the lag. Keys in all databases are copied with their TTLs. Users, rules and settings are not copied.
 See docs/guides/migration.md.`;
 
@@ -350,7 +350,7 @@ async function connectToSource(run: CommandRun, name: string, flags: FollowFlags
 }
 
 const PROMOTE_HELP = `
-Stop writing to the source first. The cluster then has every write by the time this command finishes.
+Stop writing to the source first. The copy will then have all of the source's writes when this command finishes.
 If keys were skipped or the copy may be incomplete, the command reports that, asks for confirmation and exits with 1.
 A \`quorate follow\` that is still running can no longer write, and exits. The source is not changed.`;
 
@@ -361,9 +361,9 @@ export function definePromote(command: Command, { cluster }: CommandSetup): void
       examples: ['quorate promote --context standby', 'quorate promote --force   # if the source is lost'],
       asks: true,
       timeoutMs: TIMEOUTS_MS.promotion,
-      timeoutHelp: 'how long to wait for the follower to catch up',
+      timeoutHelp: 'how long to wait for the copy to catch up with the source',
     })
-    .option('--force', "don't wait for the follower; writes that it hasn't copied yet will be missing")
+    .option('--force', "don't wait for the copy to catch up; writes not yet copied will be missing")
     .addHelpText('after', PROMOTE_HELP);
 }
 

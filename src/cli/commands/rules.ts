@@ -34,8 +34,8 @@ A rule applies to new and existing keys in all databases. It completely replaces
 --max-memory is divided among the shards. At that limit, writes are rejected unless --evict allows eviction.
 With --max-disk, the least used keys move to disk when the prefix or the node runs out of memory, and move back when they
 are accessed. Writes are then rejected, or keys evicted, only once the disk limit is reached too (docs/guides/cold-tier.md).
-With --redeliver, a popped element is put back if the client's node crashes before confirming the reply. A job may then
-run twice, but it is never lost (docs/guides/rules.md).`;
+With --redeliver, a popped element is put back if the client's node crashes before confirming that it sent the reply.
+A job may then run twice, but a node failure can't lose it (docs/guides/rules.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(

@@ -143,8 +143,8 @@ const SKIP_HELP = `
 Use this when a bug makes every replica of a shard halt at the same request. \`quorate doctor\` prints the
 full command. The skipped request has no effect, and the other requests in its log entry run normally. The command is
 rejected if any replica has applied the request, or may have applied it.
-If the replicas halted right after an upgrade, roll back to the old build instead, because that build may have applied and
-acknowledged the request.`;
+If the replicas halted right after an upgrade, roll back to the old build instead. That build may have applied and
+acknowledged the request, and skipping the request would then undo an acknowledged write.`;
 
 interface SkipOptions {
   readonly entry: number;
@@ -174,7 +174,7 @@ function defineSkip(skip: Command, cluster: ClusterCommands): void {
       "the request's position in the entry, starting at 0",
       countBetween(0, 2 ** 32 - 1),
     )
-    .option('--without-node <NODES>', 'abandon the replicas on these lost nodes, such as 2,3', (text) =>
+    .option('--without-node <NODES>', 'abandon the replicas on these lost nodes (example: 2,3)', (text) =>
       text.split(',').map(idNumber),
     )
     .option('--dry-run', 'only check whether the request can be skipped')

@@ -67,7 +67,7 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
   cluster.define(
     named('password', "change a user's password, and close connections that used an old password")
       .option(...NEW_PASSWORD)
-      .option('--keep-old', 'keep the old passwords valid until you run this again without the option'),
+      .option('--keep-old', 'keep the old passwords valid until you rerun without --keep-old'),
     async (run, name: string, options: UserOptions) =>
       change(run, name, [...(options.keepOld ? [] : ['resetpass']), await passwordRule(run, name, options)]),
     { examples: ['quorate user password shop'] },

@@ -46,7 +46,8 @@ export function describeNodes(nodes: readonly NodeInfo[]): string[] {
 }
 
 /**
- * Formats the shard table. Shards without slots hold no keys that clients see, so they get a sentence instead of a row.
+ * Formats the shard table. Shards without slots hold no keys that clients see, so they are only mentioned below the
+ * table.
  */
 export function describeShards({ shards, plans }: Pick<ClusterResponse, 'shards' | 'plans'>): string[] {
   const rows = shards
@@ -94,7 +95,7 @@ export function describePlan(plan: PlanInfo): string[] {
   ];
 }
 
-/** A one-line description of a hand-over that hasn't started. */
+/** A one-line description of a hand-over (a transfer of keys between shards) that hasn't started. */
 export function previewLine(kind: string, handOver: HandOverInfo): string {
   const { nodes, totalKeys: keys, totalBytes: bytes } = handOver;
   const where = nodes.length === 0 ? '' : ` on node${nodes.length === 1 ? '' : 's'} ${nodes.join(', ')}`;

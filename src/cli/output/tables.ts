@@ -18,8 +18,9 @@ export function indent(lines: readonly string[]): string[] {
 
 /**
  * Fits lines to a terminal that is `width` columns wide (0 means no limit), and returns the output lines for each input
- * line. Tables lose their last columns, which matter least. Sentences are left for the terminal to wrap, except with
- * `isScreen`: they are then wrapped here, because a screen that is redrawn must know its height.
+ * line. Tables lose their last columns, which matter least. Sentences are normally left for the terminal to wrap. Set
+ * `isScreen` for output that is redrawn in place. Sentences are then wrapped here, because redrawing needs the exact
+ * number of lines.
  */
 export function fitLines(lines: readonly string[], width: number, isScreen = false): string[][] {
   if (width === 0) return lines.map((line) => [line]);
@@ -71,7 +72,7 @@ export function timeText(atMs: WallMs): string {
   return Number.isNaN(date.getTime()) ? String(atMs) : date.toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
-/** Formats a table cell whose text comes from a client. */
+/** Formats a table cell whose text comes from a client, and so may contain characters that must be escaped. */
 export function cellOf(text: string): string {
   return text === '' ? '-' : lineOf(text);
 }

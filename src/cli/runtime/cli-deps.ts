@@ -31,7 +31,10 @@ export interface CliDeps {
    * Rejects with the same errors as the SDK's `connect`.
    */
   connect(options: ConnectOptions, cluster?: 'other'): Promise<CacheClient>;
-  /** The file that stores this user's contexts, or null if there is nowhere to store them. */
+  /**
+   * The file that stores this user's contexts (named clusters and how to connect to them), or null if there is nowhere
+   * to store them.
+   */
   findContextsFile(): Promise<string | null>;
   /** The gRPC addresses to try if the user specifies none. */
   defaultEndpoints(): Promise<readonly string[]>;

@@ -137,7 +137,8 @@ class NodePlans {
     const request = { action: this.action, node, dryRun: false, forwarded: false };
     const response = await orFailure(this.run.call('manage', request, CALL_MS));
     if (!QuorateError.is(response)) return response.plan;
-    // The request may have raced with one of the coordinator's own plans, or with the node being forgotten.
+    // A rejection may be temporary: the coordinator may have just started a plan of its own, or just dropped the node
+    // from the member list.
     const isRejected = response.code === 'REFUSED' || response.code === 'INVALID_ARGUMENT';
     const rejections = (this.rejections.get(node) ?? 0) + 1;
     if (!isRejected || rejections > REJECTIONS_MAX) throw response;

@@ -1,6 +1,7 @@
 /**
- * Requests a plan from the coordinator, confirms dangerous plans, and waits for the plan to finish. The plan runs
- * independently of the command. If the wait stops early, the error explains how to find the plan again.
+ * Requests a plan from the coordinator, confirms dangerous plans, and waits for the plan to finish. A plan is a change
+ * to the cluster, such as draining a node. It runs independently of the command. If the wait stops early, the error
+ * explains how to find the plan again.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';

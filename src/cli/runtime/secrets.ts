@@ -6,8 +6,8 @@ import type { LoginFlags } from './arguments.js';
 import type { Tty } from './cli-deps.js';
 
 /**
- * Reads the credentials, or returns null if there are none. Options take precedence, then the environment, then the
- * context.
+ * Reads the credentials, or returns null if there are none. Command-line options take precedence, then the environment,
+ * then the context (the saved connection settings for a cluster).
  */
 export async function readLogin(
   given: LoginFlags,

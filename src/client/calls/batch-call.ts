@@ -1,11 +1,10 @@
 /**
- * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). Only a limited number of items, called the
- * window, is passed to the dispatcher at a time. More items follow as earlier items complete, so a million items
- * neither stall the event loop nor fill the heap. Each shard has its own share of the window, so an unavailable shard
- * doesn't delay the others.
+ * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). The batch passes its items to the dispatcher,
+ * which sends them to the nodes. Only a limited number of items (the window) is outstanding at a time. More items
+ * follow as earlier items complete, so a million items neither stall the event loop nor fill the heap. Each shard has
+ * its own share of the window, so an unavailable shard doesn't delay the others.
  *
- * A later call can't overtake the items that are still waiting, because `submitBefore` first submits the items with the
- * same keys.
+ * A later call can't overtake a waiting item on the same key, because `submitBefore` submits that item first.
  */
 import {
   count,

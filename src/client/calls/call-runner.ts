@@ -104,8 +104,8 @@ export class CallRunner {
         ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
         submit: (call, remainingMs, hasAnswered) => {
           if (signal?.aborted === true) throw signal.reason;
-          // Once the shard has responded to this batch, ignore an open breaker and wait for the shard until the
-          // deadline.
+          // If this item's shard has responded to an earlier item of the batch, send the item even if the shard's
+          // circuit breaker is open, and wait until the deadline.
           if (hasAnswered) breakers?.admit(call);
           else if (!this.admit(call)) return;
           for (const earlier of this.batchCalls) {

@@ -1,4 +1,4 @@
-/** Runs a multi-step operation for each of many keys, with the results and errors of a batch call. */
+/** Runs a multi-step operation for each of many keys, and reports results and errors as a batch call does. */
 import { QuorateError } from '../../base/index.js';
 import { checkFunction } from '../arguments.js';
 import type { ClientDeps } from '../client-deps.js';

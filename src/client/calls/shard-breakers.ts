@@ -2,7 +2,7 @@
  * A circuit breaker for each shard. While a shard is known to be unavailable, calls to it fail immediately instead of
  * waiting for their deadlines. (connections/link-pool.ts separately avoids nodes that are down or unresponsive.)
  *
- *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe succeeds--> closed
+ *   closed --a call is slow or times out--> probing --two probes fail--> open --a probe succeeds--> closed
  *
  * Only probes open a breaker, never the application's calls. A probe is a read that needs the shard's leader and
  * doesn't wait behind writes. A probe that times out doesn't count as failed if the shard has responded to other calls
@@ -24,8 +24,8 @@ import { Call, type CallWatcher } from './call.js';
 const SLOW_MS = 1000;
 const FAILURES_TO_OPEN = 2;
 /**
- * A probe's timeout is this fraction of the client's deadline, so the breaker is open by the time the first call times
- * out.
+ * A probe's timeout is this fraction of the client's deadline. Unless the deadline is very short, the breaker is
+ * therefore open by the time the first call times out.
  */
 const PROBE_RATIO = 0.3;
 const PROBE_MS_MIN = 500;

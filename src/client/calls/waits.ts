@@ -85,7 +85,10 @@ export class Waits {
     };
   }
 
-  /** Rejects with the signal's reason when it fires, and with UNAVAILABLE when the client is closed. */
+  /**
+   * Resolves after `delayMs`. Rejects with the signal's reason if the signal fires first, and with UNAVAILABLE if the
+   * client is closed first.
+   */
   sleep(delayMs: number, signal: AbortSource | null = null): Promise<void> {
     let cancel: CancelTimer = () => undefined;
     const over = new Promise<void>((resolve) => (cancel = this.timers.after(delayMs, resolve)));

@@ -16,8 +16,8 @@ const BATCH_BYTES_MAX = 256 * 1024;
 const REOPEN_MS_MIN = 20;
 const REOPEN_MS_MAX = 1000;
 /**
- * The deadline that the server gets is up to this much shorter than the client's, so that the server's response arrives
- * in time.
+ * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
+ * difference between the two.
  */
 const ANSWER_MS = 50;
 /** The largest deadline that fits into the request header. */
@@ -62,7 +62,7 @@ export class NodeLink {
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
   /**
-   * When the current wait for a message began. That is when the last message arrived, or when an operation was last
+   * When the current wait for a message began. It is reset whenever a message arrives, and whenever an operation is
    * sent with nothing else in flight.
    */
   waitingSince: MonoMs = 0;

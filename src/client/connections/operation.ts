@@ -46,13 +46,13 @@ export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
   /**
-   * The database of `key`, or `UNPLACED` if the key only selects a shard. Default 0. It is used to find the shard's
-   * queue, and isn't sent to the server.
+   * The database of `key`. Default 0. It is used to find the shard's queue, and isn't sent to the server. Use
+   * `UNPLACED` if `key` isn't a stored key, and was chosen only because it hashes to the desired shard.
    */
   readonly database?: number;
   /** A transaction's keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
-  /** The value to write. For a transaction, scan or generic call, this is the encoded message. */
+  /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
@@ -62,7 +62,7 @@ export interface ClientOperation {
   readonly delta: number | bigint;
   readonly withMeta: boolean;
   readonly ttlOnly?: boolean;
-  /** A generic call whose command is known not to write. */
+  /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
   readonly consistency: Consistency;
   /** Applies to `stale` reads. Undefined or 0 selects the server's default. */
@@ -167,14 +167,14 @@ const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
 
 /**
  * Whether the operation can be retried after this error. Permanent errors are never retried. After other errors, a read
- * can be retried. A write can be retried after a definite rejection (the command reached no log), or after an unknown
- * outcome if it has a session.
+ * can be retried. A write can be retried after a definite rejection (the command reached no log). After an unknown
+ * outcome, it can be retried only in a session, which lets the shard detect the duplicate.
  */
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
-  // A retry in the same session would get the same stored response. Retrying would also hold up the shard's operations
-  // on keys outside the full prefix.
+  // The session has stored this error as the write's response, so a retry would get it again. Retrying would also hold
+  // up the shard's operations on keys outside the full prefix.
   if (reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');

@@ -40,7 +40,7 @@ export class RouteTable {
   /** In slot order. Empty until the first map arrives. */
   shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
   placements = NO_PLACEMENTS;
-  /** Increases whenever a key moves to another slot or shard, and when the cluster is replaced. */
+  /** Increases whenever a map assigns keys to other slots or slots to other shards, or comes from a new cluster. */
   changeCount = 0;
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
@@ -221,7 +221,7 @@ export class MapWatch {
     this.turn = ports.entropy.u32();
   }
 
-  /** Whether all other addresses have been tried since the last map arrived. */
+  /** Whether the watch has gone through all addresses without success since the last map arrived. */
   get hasTriedAll(): boolean {
     return this.failures >= this.owner.addresses().length;
   }

@@ -124,7 +124,7 @@ function leaderIn({ value, version }: { readonly value: Uint8Array; readonly ver
   const holder = holderOf(value);
   if (holder === null)
     throw new QuorateError('WRONG_TYPE', 'the key holds a value that was not written by an election');
-  // The token is the version of the leader's first write, so that write can't contain the token. The first renewal adds
-  // it to the value. Until then, the key's version is the token.
+  // The token is the version of the leader's first write, and isn't known until that write completes. The first renewal
+  // adds the token to the value. Until then, the key's version is the token.
   return { name: holder.name, token: holder.token || version };
 }

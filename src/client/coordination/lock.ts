@@ -46,7 +46,8 @@ export interface Lock {
    */
   readonly token: number;
   /**
-   * Fires when the lock is released, or shortly before it expires. If the key is deleted, it fires at the next renewal.
+   * Fires when the lock is released, or shortly before the lock expires. If the key is deleted, the signal fires at the
+   * next renewal.
    */
   readonly signal: PlatformSignal;
   /** Whether the lock is currently held, according to this process's clock. */
@@ -126,7 +127,7 @@ async function acquire(
 ): Promise<Lock | undefined> {
   const lease = new Lease(deps, copyBytes(encodeKey(key)), readLeaseTtl('ttl', options?.ttl));
   const call = sharedDeadlineIfGiven(deps, options);
-  // Waiting callers poll with reads, because writes would go through the log.
+  // Waiting callers poll with reads, because writes would go through the Raft log.
   for (
     let found = await lease.take(call);
     found !== 'taken';
@@ -275,7 +276,8 @@ export class Lease {
 
   private holdFor(fromMs: MonoMs, ttlMs: number): void {
     const { clock, waits, events } = this.deps;
-    // The client may have been closed since the read's reply arrived. No timer or listener would then fire the signal.
+    // The client may have been closed since the read's reply arrived. Its timers and listeners would then never run, so
+    // fire the signal now.
     if (waits.isClosed) return this.abort(clientIsClosed());
     this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
     const nowMs = clock.monoMs();

@@ -105,7 +105,8 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   async function take(polling: Polling, given: CallOptions | undefined): Promise<Lock | undefined> {
     const call = sharedDeadlineIfGiven(deps, given);
     do {
-      // A caller that doesn't wait must see every permit that was released before its call.
+      // A caller that doesn't wait gets only one search. That search must be fresh, so that it finds every permit that
+      // was released before the call.
       const free = await findFree(call, polling.waitMs === 0);
       // Random order, so that concurrent callers rarely compete for the same permit.
       while (free.length > 0) {

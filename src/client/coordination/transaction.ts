@@ -49,7 +49,10 @@ export interface UpdateOptions extends CallOptions, ExpiryOptions, FormOptions {
  */
 export type Updater<T> = (value: T | undefined) => T | undefined | Promise<T | undefined>;
 
-/** What a read found. `entry` is null if the key counts as missing. `version` is 0 only if nothing at all is stored. */
+/**
+ * What a read found. `entry` is null if the key counts as missing, which includes a key that holds only a `getOrLoad`
+ * lease or a stale value (live-values.ts). `version` is 0 only if nothing at all is stored.
+ */
 interface Found {
   readonly entry: StoredEntry | null;
   readonly version: number;
@@ -62,8 +65,8 @@ const FOUND_READER: LiveReader<Found> = {
 };
 
 /**
- * Validates the `as` option. It rejects `raw`, because transactions and updates unwrap a value's envelope before they
- * decode it, so the raw bytes are no longer available.
+ * Validates the `as` option. It rejects `raw`, because transactions and updates strip the SDK's metadata (the envelope)
+ * from a value before they decode it, so the raw bytes are no longer available.
  */
 function readDecodedForm(given: unknown): ValueForm | undefined {
   if (given === 'raw') throw invalidArgument('as', given, "'string', 'json' or 'bytes'");

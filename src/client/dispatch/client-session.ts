@@ -14,8 +14,7 @@ import type { MonoMs } from '../../base/index.js';
 import type { SessionMessage } from '../../codec/cache/index.js';
 
 /**
- * How many of a session's responses a shard keeps. They are counted from the lowest sequence number that is still
- * pending.
+ * How many of a session's responses a shard keeps. The window starts at the oldest write that is still pending.
  */
 const WINDOW = 1024;
 /** How long writes wait for the first session. */
@@ -40,7 +39,7 @@ export class ClientSession {
     readonly endAt: MonoMs,
   ) {}
 
-  /** The sequence numbers of the pending writes in a shard's queue. */
+  /** The sequence numbers of the pending writes to one shard. `queue` is the client's queue for that shard. */
   windowOf(queue: number): SequenceWindow {
     return (this.windows[queue] ??= new SequenceWindow(WINDOW));
   }

@@ -1,6 +1,7 @@
 /**
  * Finds superseded writes. A write is superseded when a later operation on its key has completed or may have taken
- * effect. Such a write must not be retried after a rejection, or the caller's earlier write would take effect last.
+ * effect. If a superseded write is rejected, it must not be retried, because it would then take effect after that later
+ * operation.
  *
  * The index is a hash table of the pending operations. Each bucket is a linked list in call order. Keys are compared
  * byte by byte, so a hash collision never marks the wrong write. Completed operations aren't tracked.
@@ -8,8 +9,8 @@
  * An operation is in the bucket of its first key. A transaction's other keys are in a separate map, which costs nothing
  * while it is empty.
  *
- * Responses almost always arrive in order, and then no lookup is needed. So new operations wait in a list, and their
- * keys are hashed only when a lookup needs them.
+ * No lookup is needed while responses arrive in order, as they almost always do. So new operations are kept in a plain
+ * list, and their keys are hashed only when a lookup needs them.
  */
 import { equalBytes } from '../../base/index.js';
 

@@ -210,7 +210,10 @@ export class OperationTable {
     return this.batches[row] ?? null;
   }
 
-  /** The operation completed or may have taken effect, so earlier writes to its key are now superseded. */
+  /**
+   * Marks earlier writes to the operation's key as superseded. Call it once the operation has completed or may have
+   * taken effect.
+   */
   markEarlierOnKey(row: number): void {
     this.keys.markEarlier(row);
   }

@@ -62,13 +62,16 @@ export interface RequestDispatcherPorts {
 export interface RequestDispatcherOptions extends PendingLimits {
   /** The `HOST:PORT` of at least one gRPC listener. */
   readonly endpoints: readonly string[];
-  /** Whether writes are sent in sessions, so that they can be retried. Default true. */
+  /**
+   * Whether writes are sent in sessions. A shard remembers its replies to a session's writes, so retries are safe.
+   * Default true.
+   */
   readonly sessions?: boolean;
 }
 
 export class RequestDispatcher {
   readonly routes = new RouteTable();
-  /** Whether a node is sending the shard map. */
+  /** Whether the client is receiving shard map updates from a node. */
   isConnected = false;
   /**
    * Called when `isConnected` changes, and when the first attempts to connect have all failed. `detail` is the node's
@@ -313,8 +316,8 @@ export class RequestDispatcher {
       table.sessionOf(row)?.grant ?? null,
       table.sequenceOf(row),
       queues.lowestUnansweredOf(row),
-      // A read that any replica can serve is unordered. It names no shard, so the node may forward it to whichever
-      // shard owns the key.
+      // A read that any replica can serve needn't stay in order with other operations. So it is sent with shard 0,
+      // which lets the node forward it to whichever shard owns the key.
       leaderQueue === null && shard !== NO_SHARD ? shard : 0,
       queues.isResolve(row),
     );
@@ -533,8 +536,8 @@ export class RequestDispatcher {
   /**
    * Whether this map's cluster has replaced the client's cluster. An unrelated cluster may have reused a former node's
    * address. So the map counts only if it comes from a configured endpoint, and no node of the old cluster responds.
-   * That check is skipped if both clusters are in-memory, because such a cluster gets a new ID whenever it loses its
-   * data.
+   * Neither condition applies if both clusters are in-memory, because such a cluster gets a new ID whenever it loses
+   * its data.
    */
   private isReplacedBy({ clusterId }: MapMessage): boolean {
     if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;

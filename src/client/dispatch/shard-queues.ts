@@ -5,24 +5,25 @@
  * Each shard has a queue, and a key's slot determines its shard. Order within a queue:
  * - Operations are sent in call order, on one stream at a time. The stream changes only when the queue has nothing in
  *   flight.
- * - A rejected operation waits until its queue has nothing in flight. The rejected operations are then retried on their
- *   own. After they complete, the operations that were never sent follow.
+ * - A rejected operation waits until its queue has nothing in flight. The queue then retries only the rejected
+ *   operations. After they complete, it continues with the operations that were never sent.
  * - A rejected write isn't retried if a later operation on its key has completed or may have taken effect. The write is
  *   superseded, and its caller gets the rejection. So if two writes to a key both succeed, the later call wins, and a
  *   read sees the writes called before it. A transaction counts as an operation on all of its keys, and a clear as an
  *   operation on every key.
  * - A call on all shards, such as a clear, raises a barrier. The barrier holds back all later operations until the call
- *   finishes, no matter how often the call restarts. The call first waits for all earlier operations. Otherwise it
- *   would supersede any of them that are rejected because their keys are moving.
+ *   finishes, no matter how often the call restarts. The call first waits for all earlier operations. Otherwise an
+ *   earlier write could be rejected while its key is moving, and the call would supersede that write.
  *
  * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
  * - Every operation names its queue's shard, and runs there or not at all.
  * - A queue that is losing keys stops sending new operations. It waits until it has nothing in flight, and until its
  *   shard has reported the outcome of every in-doubt write (see below). Its operations then move to their new queues.
  *   Until then, no other queue sends an operation that may use those keys.
- * - The new shard could reject one write just before it owns the keys and accept the next, which would supersede the
- *   first write. To prevent that, the first operation on a moved key is sent alone, as a trial. So is the first retry
- *   after STALE_MAP. The queue sends nothing else until the trial has a response.
+ * - The new shard could reject a write that arrives just before the shard takes over the keys. If it then accepted the
+ *   next write to that key, the first write would be superseded. To prevent that, the first operation on a moved key is
+ *   sent alone, as a trial. So is the first retry after STALE_MAP. The queue sends nothing else until the trial has a
+ *   response.
  *
  * Retries:
  * - An operation that was definitely rejected is retried. If the outcome is unknown, a read is retried, but a write is
@@ -219,7 +220,10 @@ export class ShardQueues<Stream> {
     return (this.queues[index] = createShardQueue(index, shard, leaderQueue));
   }
 
-  /** Operations called from now on wait until `lowerBarrier`, unless they carry the returned barrier. */
+  /**
+   * Operations called from now on wait until `lowerBarrier`, unless their `barrier` field is the number that this
+   * returns.
+   */
   raiseBarrier(): number {
     const barrier = this.table.takeNumber();
     this.barriers.push(barrier);
@@ -454,11 +458,11 @@ export class ShardQueues<Stream> {
     if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
       this.leaveSession(row, queue);
       table.setRefusal(row, error);
-      // Requeue it as `fresh`, because in the `refused` list it would block its queue until it completes.
+      // Requeue the write in `fresh`. A retry from `refused` would block the whole queue until the write completes.
       this.moveBack(row, queue, queue, queue.fresh);
       return null;
     }
-    // The shard remembers this response, so the next attempt needs a new sequence number.
+    // The shard would repeat this response for the same sequence number, so the next attempt needs a new one.
     if (reason === 'NOT_APPLIED') this.leaveSession(row, queue);
     else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
       this.sessions.onRefused(session, now);

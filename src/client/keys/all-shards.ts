@@ -15,7 +15,7 @@ import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-valu
 import { clearCall, deleteCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
-/** The number of keys that one page examines. */
+/** The number of keys that a shard examines for one page of a scan. */
 const PAGE_KEYS = 5000;
 /** The number of shards that are read concurrently. */
 const SHARDS_AT_ONCE = 8;
@@ -137,7 +137,7 @@ export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<v
   if (!readFlag('locks', options?.locks, false)) return deleteAllButLocks(deps, EMPTY_BYTES, options);
   const call = sharedDeadline(deps, options);
   const { dispatcher, runner } = deps;
-  // Await only if the map is missing, because an `await` lets later calls go first.
+  // Await only if the map is missing, because an `await` lets later calls be sent before this clear.
   if (!dispatcher.routes.isKnown) await untilMapIsKnown(deps, call);
   await runner.runAsBarrier((barrier) =>
     inAllShards(deps, ({ firstSlot }) => runner.run('clear', call, () => clearCall(firstSlot, barrier))),

@@ -1,6 +1,6 @@
 /**
- * `cache.call`: runs any data command, although the client has no table of commands
- * (docs/decisions/0097-generic-call.md).
+ * `cache.call`: runs any data command by name. The client has no table of commands, so it doesn't know which arguments
+ * are keys (docs/decisions/0097-generic-call.md).
  *
  * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. The client guesses
  * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
@@ -94,8 +94,8 @@ export class CommandCalls {
 }
 
 /**
- * Builds a generic call. Its result is the command's reply. If `key` isn't the command's first key, the result is that
- * key's position instead.
+ * Builds a generic call. Its result is the command's reply. If `key` isn't the command's first key, the result is
+ * instead the position of the actual first key.
  */
 export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;

@@ -27,9 +27,9 @@ export interface Entry<T> {
   readonly version: number;
   /** Milliseconds until the value expires or becomes stale, or null if it has no TTL. */
   readonly ttlMs: number | null;
-  /** Where the value came from. `replica` means a stale read, and `near` means a namespace's near cache. */
+  /** Where the value came from. `replica` means a stale read, and `near` means a namespace's in-process cache. */
   readonly source: 'near' | 'cluster' | 'replica';
-  /** The value was current at most this many milliseconds before the call. Infinity if that is unknown. */
+  /** The most that the value can be out of date, in milliseconds before the call. Infinity if that is unknown. */
   readonly stalenessMs: number;
 }
 

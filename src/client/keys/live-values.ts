@@ -1,7 +1,7 @@
 /**
- * Decides whether a stored entry counts as a value. Load leases, cached misses, stale values and values with an
- * invalidated tag all count as missing. The client's own methods and its namespaces share this rule, so they agree on
- * which keys are missing.
+ * Decides whether a stored entry counts as a value. These entries count as missing: a lease that marks a key as being
+ * loaded, a cached miss, a stale value, and a value with an invalidated tag. The client's own methods and its
+ * namespaces share this rule, so they agree on which keys are missing.
  */
 import { copyBytes } from '../../base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../codec/cache/index.js';
@@ -39,7 +39,10 @@ export function entryStateOf(
  */
 export interface LiveReader<T> {
   missing(version: number): T;
-  /** Called for a value without an SDK envelope. `bytes` is a view that is valid only during this call. */
+  /**
+   * Called for a value without an envelope (the SDK's header with metadata such as tags). `bytes` is a view that is
+   * valid only during this call.
+   */
   bare(bytes: Uint8Array, version: number, freshMs: number): T;
   enveloped(entry: StoredEntry, version: number, freshMs: number): T;
 }

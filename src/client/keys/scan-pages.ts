@@ -3,11 +3,11 @@
  * placements change (docs/decisions/0112-clients-and-hand-overs.md).
  *
  * All shards order keys by the same hash, so the scan can track its progress without referring to shards. It keeps a
- * list of unfinished slot ranges, each with the hash at which to continue. A page reports how much of its range the
- * shard owns, and the other slots become a separate range.
+ * list of unfinished slot ranges, each with the hash at which to continue. If the shard that returns a page owns only
+ * part of the requested range, the rest becomes a separate range in the list.
  *
- * A new placement changes the slots of some keys. The scan then starts a new pass over all slots, and skips the keys
- * that earlier passes have covered.
+ * A placement keeps all keys of a prefix or database in one shard, so a new placement changes the slots of some keys.
+ * The scan then starts a new pass over all slots, and skips the keys that earlier passes have covered.
  */
 import {
   ALL_SLOTS,
@@ -55,9 +55,8 @@ export async function* scanPages(
   let open = dividedByShards(slots, routes.shards);
   const earlier: Pass[] = [];
   /**
-   * The hashes at which earlier passes stopped. No page may cross one of them, so that a page's starting hash shows
-   * whether an earlier pass has covered its keys. The client can't check each key's own hash, because it can't compute
-   * it.
+   * The hashes at which earlier passes stopped. The client can't compute a key's hash, so it uses the page's starting
+   * hash to tell whether an earlier pass has covered the key. That works only if no page crosses one of these hashes.
    */
   const stops: number[] = [];
   let waitForMap: Polling | null = null;

@@ -25,8 +25,8 @@ import {
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /**
- * If a marker is higher than an entry's generation by less than this, the tag was soft-invalidated. Any other
- * difference means that the marker was recreated with a new random generation.
+ * Each soft invalidation adds 1 to the marker. So a marker that is ahead of an entry's generation by less than this
+ * counts as soft-invalidated. Any other difference means that the marker was recreated with a new random generation.
  */
 const SOFT_STEPS_MAX = 2n ** 20n;
 /** The TTL of a marker that a soft invalidation has to create. */
@@ -51,10 +51,10 @@ export function markerKey(tag: string): string {
 }
 
 /**
- * Returns the key prefix that a near cache watches to see changes to this marker. It is chosen so that the user most
- * likely has permission to watch it. If the tag starts with the namespace's prefix, the result covers all such tags.
- * Otherwise it covers the tags that are the same up to the first colon. For a tag without a colon, it covers all
- * markers.
+ * Returns the key prefix that a near cache watches to see changes to this marker. A user may lack permission to watch
+ * all markers, so the prefix is narrower where possible. After `MARKER_PREFIX` comes the namespace's prefix, if the tag
+ * starts with that. Otherwise the tag up to its first colon follows. If the tag has no colon either, the result is just
+ * `MARKER_PREFIX`.
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;

@@ -187,8 +187,8 @@ class CachedNamespace<T> implements Namespace<T> {
       try {
         return await this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
       } catch (error) {
-        // The server can't increment a value that has an envelope, such as a cached miss, a lease, or a number with
-        // tags. Fall back to reading and rewriting the value.
+        // The server can't increment a value that is wrapped in the SDK's metadata (an envelope). Cached misses, leases
+        // and numbers with tags are stored that way. Fall back to reading and rewriting the value.
         if (!(error instanceof QuorateError) || error.code !== 'NOT_A_NUMBER') throw error;
       }
     }
@@ -299,7 +299,7 @@ class CachedNamespace<T> implements Namespace<T> {
     this.store.near?.dropAll();
   }
 
-  /** The application has called a write on the key. */
+  /** The application has started a write to the key. */
   onWrite(key: string): void {
     this.loading.onWrite(key);
   }
@@ -346,8 +346,8 @@ class CachedNamespace<T> implements Namespace<T> {
     return retryInTurn<T | undefined>(deps, this.updates, key, call, async () => {
       const seen = await store.read(key, call);
       const { clusterId } = deps.dispatcher.routes;
-      // Decoded separately, because the near cache may have frozen the shared value, and `change` may modify its
-      // argument.
+      // Decode a private copy, because `change` may modify its argument. `seen.value` is shared, and the near cache may
+      // have frozen it.
       const current = async (): Promise<T | undefined> =>
         seen.live === null ? undefined : ((await store.coder.decode(seen.live)).value as T);
       const result = await beforeDeadline(deps, call, 'the function', current().then(change));

@@ -1,5 +1,6 @@
 /**
- * Reads and writes one namespace's entries in the cluster, and keeps its near cache in sync. loading.ts builds on this.
+ * Reads and writes one namespace's entries in the cluster, and keeps the namespace's near cache (its in-process copies)
+ * in sync. loading.ts builds on this.
  */
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -63,7 +64,7 @@ export interface Lookup {
   readonly freshMs: number;
   /** Length of the encoded value. */
   readonly bytes: number;
-  /** The stored entry if the key has a fresh value, which excludes a cached miss. Otherwise null. */
+  /** The stored entry if the key has a fresh value, and otherwise null. A cached miss doesn't count as a value. */
   readonly live: StoredEntry | null;
 }
 
@@ -179,8 +180,9 @@ export class EntryStore {
   }
 
   /**
-   * Gives a fresh value a new TTL, or removes the TTL if `ttlMs` is Infinity. The value keeps its stale period, and its
-   * tag markers are extended to live as long as the value.
+   * Gives a fresh value a new TTL, or removes the TTL if `ttlMs` is Infinity. The stale period, for which the value is
+   * kept after its TTL, stays the same. The keys that represent its tags (markers, see tags.ts) are extended to live as
+   * long as the value.
    */
   async setTtl(key: string, ttlMs: number, given: CallOptions): Promise<boolean> {
     const { deps } = this;
@@ -224,12 +226,13 @@ export class EntryStore {
       }
       const names = live?.tags.map(({ name }) => name) ?? policy.tags;
       const draft = await this.draftOf(coded, { ...policy, tags: names }, options);
-      // Keep the tags' old generations, so that an invalidation since the read also applies to the new value.
+      // Invalidating a tag changes its generation number. Keep the old numbers, so that an invalidation since the read
+      // also applies to the new value.
       return this.replace(fullKey, seen, { ...draft, tags: live?.tags ?? draft.tags }, options);
     });
   }
 
-  /** Increments a counter that has no envelope, in one write. */
+  /** Increments a counter in one write. The counter is stored as a plain number, without the SDK's metadata. */
   increment(
     key: string,
     delta: number | bigint,

@@ -8,10 +8,10 @@
  * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
  * what the flight stored.
  *
- * If the process writes a key after calling `getOrLoad`, the `getOrLoad` is ordered first, because its first read is
- * sent before the write. From then on, the `getOrLoad` doesn't read the key again, because it would see the write. It
- * doesn't take a lease either, because it would undo the write. If it still needs a value, it calls its loader without
- * storing the result.
+ * The process may write a key while a `getOrLoad` for that key is running. The `getOrLoad` is then ordered first,
+ * because its first read is sent before the write. Once the write has started, the `getOrLoad` doesn't read the key
+ * again, because that read would see the write. It doesn't take a lease either, because storing a loaded value would
+ * undo the write. If the `getOrLoad` still needs a value, it calls its loader without storing the result.
  */
 import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -75,7 +75,7 @@ interface Flight {
 interface Callers {
   /** The number of unfinished calls and flights. */
   count: number;
-  /** A write to the key was called after these calls. */
+  /** This process started a write to the key after these calls began. */
   isOvertaken: boolean;
   /** The callers' first read of the key, which more calls can share until it is sent. */
   unsent: { readonly deadline: unknown; readonly seen: Promise<Lookup> } | null;
@@ -106,7 +106,7 @@ export class Loading {
     return this.readOrLoad(request).finally(() => this.leave(request));
   }
 
-  /** The application has called a write on the key. */
+  /** The application has started a write to the key. */
   onWrite(key: string): void {
     if (this.callers.size === 0) return; // skip the lookup, which would hash the key
     const callers = this.callers.get(key);
@@ -120,8 +120,8 @@ export class Loading {
   }
 
   /**
-   * Makes a call's first read. All calls made before the next microtask can share one read, because it isn't sent until
-   * the end of the event loop's turn.
+   * Makes a call's first read. All calls made before the next microtask can share one read. That read isn't sent until
+   * the end of the event loop's turn, so it still starts after each of those calls.
    */
   private readFirst({ key, policy: { call }, callers }: Request): Promise<Lookup> {
     if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
@@ -312,8 +312,8 @@ export class Loading {
       }
       return result;
     } finally {
-      // The release isn't awaited. The next call for the key is either ordered after it, or waits briefly for the
-      // lease.
+      // The release isn't awaited. The next call for the key either runs after the release, or finds the lease and
+      // waits briefly.
       if (!isStored) void lease.release();
     }
   }

@@ -69,7 +69,10 @@ export interface LifetimeOptions {
 }
 
 export interface StalenessOptions {
-  /** The maximum age of a value from the near cache. Default 1 s. With 0, every read goes to the cluster. */
+  /**
+   * The maximum age of a value from the near cache (the in-process cache that `near` enables). Default 1 s. With 0,
+   * every read goes to the cluster.
+   */
   readonly maxStale?: Duration;
   /**
    * What a read does when the cluster doesn't respond. `throw` (default) rejects. `miss` treats the key as missing, so
@@ -86,7 +89,7 @@ export interface LoaderOptions {
    * and its successor.
    */
   readonly wait?: Duration;
-  /** If `getOrLoad` finds a value that stays fresh for at most this long, it reloads the value in the background. */
+  /** During this period before the `ttl` ends, `getOrLoad` also reloads the value in the background. */
   readonly refreshAhead?: Duration;
   /**
    * How long to cache a loader's undefined or null result. By default, undefined isn't cached, and null is cached like
@@ -108,13 +111,13 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   /** Compresses values whose encoded size exceeds this. Default: no compression. */
   readonly compressOver?: Size;
   /**
-   * Caches values in this process, up to `bytesMax` (default 32 MiB). Plain objects and arrays are returned frozen.
-   * Default false.
+   * Caches values in this process, up to `bytesMax` (default 32 MiB). Plain objects and arrays are returned frozen. Off
+   * by default.
    */
   readonly near?: boolean | { readonly bytesMax: Size };
   /**
-   * After `failures` (default 5) consecutive loader failures, no loader is called for `pause` (default 10 s). Default
-   * false.
+   * After `failures` (default 5) consecutive loader failures, no loader is called for `pause` (default 10 s). Off by
+   * default.
    */
   readonly loaderBreaker?: boolean | { readonly failures?: number; readonly pause?: Duration };
 }
@@ -131,7 +134,8 @@ export interface LoaderContext<T> {
   /** Fires at the `loadTimeout`, and when the client is closed. */
   readonly signal: PlatformSignal;
   /**
-   * The lease's fencing token, which increases with each load of this key. It is 0 if the loader runs without a lease.
+   * A loader normally holds a cluster-wide lease on its key. This is the lease's fencing token, which increases with
+   * each load of the key. It is 0 if the loader runs without a lease.
    */
   readonly token: number;
   /** The value that is being replaced, if there is one. */
@@ -163,7 +167,7 @@ export interface NamespaceWatchOptions {
   readonly from?: string | undefined;
   /** Whether `set` events include the value. Default true. */
   readonly values?: boolean;
-  /** Ends the loop with the signal's reason. */
+  /** When the signal fires, the `for await` loop over the watch throws the signal's reason. */
   readonly signal?: AbortSource;
 }
 
@@ -280,7 +284,7 @@ export interface Namespace<T> {
   ): Promise<WarmResult>;
   /**
    * Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws
-   * INVALID_ARGUMENT.
+   * INVALID_ARGUMENT if an option is invalid.
    */
   watch(options?: NamespaceWatchOptions): Watch<T>;
   /** Lists the stored keys without the namespace's prefix. This includes keys that are stale or being loaded. */

@@ -7,8 +7,8 @@
  * The cache also watches its keys, and regularly sends probes on the watch. A shard responds to a probe after it has
  * reported all earlier changes. The response proves that a copy was still current when the probe was sent, on two
  * conditions. The watch must have run without a gap since before the read, and it must have reported no later change to
- * the key or its tag markers. So the cache doesn't have to detect a lost stream or a stalled node. Without probe
- * responses, the copies simply become too old.
+ * the key or its tag markers (the keys that are changed to invalidate a tag). So the cache doesn't have to detect a
+ * lost stream or a stalled node. Without probe responses, the copies simply become too old.
  *
  * When keys move to or from a shard (a hand-over), the shard's copies are removed. New copies don't rely on probes
  * until the client's shard map includes that hand-over.
@@ -106,7 +106,8 @@ export class NearCache implements WatchStreamOwner {
   private readonly shards = new Map<GroupId, WatchedShard>();
   private runs = 0;
   /**
-   * The highest shard map version in the watch's positions. The watch has reported all hand-overs up to that version.
+   * The highest shard map version seen in the watch's messages. The watch has reported all hand-overs up to that
+   * version.
    */
   private epoch: MapVersion = 0;
   private stream: WatchStream | null = null;
@@ -126,7 +127,10 @@ export class NearCache implements WatchStreamOwner {
     return this.copies.size;
   }
 
-  /** Returns the key's copy if it is no older than `maxStaleMs` and stays fresh for more than `freshMs`. */
+  /**
+   * Returns the key's copy if it was known to be current less than `maxStaleMs` ago, and has more than `freshMs` of its
+   * TTL left.
+   */
   find(key: string, maxStaleMs: number, freshMs: number): Copy | undefined {
     const copy = this.copies.get(key);
     if (copy === undefined) return undefined;

@@ -101,8 +101,8 @@ export class ValueCoder {
   }
 
   /**
-   * The built-in codecs read each other's values. A custom codec reads only its own values, and those without an
-   * envelope.
+   * The built-in codecs read each other's values. A custom codec reads only its own values, and values that were stored
+   * without an envelope (the wrapper that names the codec).
    */
   private decodePayload(codec: string, payload: Uint8Array): unknown {
     const { name } = this;

@@ -28,7 +28,7 @@ export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 
 
 export interface WritingMethod<Store, Args extends unknown[]> {
   /**
-   * The cached methods whose results this method changes, as an object or an array of method names.
+   * The cached methods whose results this method changes. Pass an object keyed by method name, or an array of names.
    *
    * - In an object, map a name to a function to invalidate one result. The function takes this call's arguments, and
    *   returns the arguments of the cached call.
@@ -143,8 +143,8 @@ class Wrapper {
       // Always add the method's tag, because a writer in another process may invalidate all of the method's results.
       const all = [...own, this.tagOf(name)];
       const cacheKey = this.keyOf(name, args);
-      // The loader runs later. If the caller changed an argument in the meantime, the result would belong to a
-      // different key.
+      // Copy the arguments, because the wrapped method runs later. If the caller changed one in the meantime, the
+      // result would be cached under the wrong key.
       const loadArgs = key === undefined ? args.map(copyOf) : args;
       return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), { ...rest, tags: all });
     });

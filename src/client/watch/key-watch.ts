@@ -34,7 +34,7 @@ export interface WatchOptions {
   readonly key?: Key | readonly Key[];
   /**
    * Where to start: `'now'` (default), the `position` of an earlier event or watch, or `'oldest'` for the oldest
-   * changes retained since the keys last moved between shards.
+   * retained change. `'oldest'` goes back no further than the last time that the keys moved between shards.
    */
   readonly from?: string | undefined;
   /** Whether `set` events include the value. Default true. */
@@ -116,11 +116,11 @@ export interface WatchScope {
 }
 
 /**
- * Matches the SDK's internal keys, which are tag markers and the leases of background refreshes. A watch reports them
- * only if it asks for `quorate:` keys explicitly.
+ * Matches the SDK's internal keys: the markers that it uses to invalidate tags, and the leases that it holds while it
+ * reloads values in the background. A watch reports these keys only if it asks for `quorate:` keys explicitly.
  */
 const INTERNAL_KEY = /^quorate:(tag|lease):/;
-/** The event name that the server uses when a loader's lease is written. */
+/** The name of the event for writing a lease: a placeholder that a client stores in a key while it loads the value. */
 const LEASE_EVENT = 'lease';
 
 /** The queue's size limit. Each item counts `ITEM_BYTES` in addition to its key and value. */
@@ -155,12 +155,14 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
    * of a lease.
    */
   private readonly leases = new Map<string, GroupId>();
+  /** The position after the events that the loop has consumed. */
   private taken = new WatchPosition();
-  /** The cluster that `taken` belongs to, or empty while that is unknown. */
+  /** The cluster that the position in `taken` belongs to, or empty while that is unknown. */
   private clusterId = '';
   /**
-   * Null unless the application passed a position as `from`. A shard that is missing from that position is reported
-   * once as `resync`. This set holds the shards that need no such report, or have already had it.
+   * If the application passed a position as `from`, each shard that is missing from that position is reported once as
+   * `resync`. This set holds the shards that need no such report, or have already had it. Null if no position was
+   * passed.
    */
   private resumed: Set<GroupId> | null = null;
   private readonly announced = new Set<GroupId>();
@@ -221,8 +223,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const { clock, runner, waits, dispatcher } = this.deps;
     const timeoutMs = runner.timeoutOf(options);
     const signal = readSignal(options?.signal);
-    // Probes are timed in whole milliseconds. So round the call's time up, and sleep long enough that the probe's time
-    // is definitely later.
+    // A probe asks the shards to confirm that they have sent all changes up to the probe's time. That time is in whole
+    // milliseconds. So round this call's time up, and sleep until the probe's time is definitely later.
     const calledAt = Math.ceil(clock.monoMs());
     await waits.sleep(2, signal);
     this.stream?.probe([]);
@@ -271,8 +273,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);
     for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
-    // A shard's first position bypasses the queue, so that every event's position includes that shard. Its epoch (the
-    // shard map version) is stored as 0, so that the watch's epoch doesn't get ahead of the queued events.
+    // A shard's first position bypasses the queue, so that every event's position includes that shard. Its epoch (a
+    // shard map version) is stored as 0, because a resumed watch continues from the highest epoch in its positions, and
+    // that must not be ahead of the queued events.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');
@@ -373,7 +376,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     if (this.form === 'raw') return Object.assign(event, { value: value.slice() });
     try {
       const entry = decodeEntry(value);
-      // A cached miss replaces the old value, so the key now reads as missing.
+      // A cached "not found" result replaces the old value, so the key now reads as missing.
       if (entry.kind !== EntryKind.value)
         return type === 'set' ? Object.assign(event, { type: 'deleted' }) : event;
       if (scope === null)

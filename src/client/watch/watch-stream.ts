@@ -22,8 +22,8 @@ const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
 /**
- * Errors that make the watch fail permanently, but only after it has received more such errors than there are nodes.
- * One isn't enough, because it may come from a login that has just expired.
+ * The watch fails permanently once it has received more of these errors than there are nodes. One error isn't enough,
+ * because it may come from a login that has just expired.
  */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
@@ -66,8 +66,8 @@ export class WatchStream {
   /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
   /**
-   * The cluster that the positions belong to. After a cluster replacement, `lost` holds the shards whose gap hasn't
-   * been reported to the owner yet.
+   * The cluster that the positions belong to. If another cluster replaces it, the owner must be told for each shard
+   * that changes were missed. `lost` holds the shards for which that hasn't happened yet.
    */
   private clusterId = '';
   private lost = new Set<GroupId>();
@@ -132,8 +132,9 @@ export class WatchStream {
   }
 
   /**
-   * Closes the stream. The owner gets no more calls, unless it closes the stream while it is being notified of a
-   * hand-over. It then still gets the messages of the other shards in that hand-over.
+   * Closes the stream. The owner gets no more calls, with one exception. A hand-over (a transfer of keys between
+   * shards) is reported with one message per shard. If the owner calls `close` while handling one of those messages, it
+   * still gets the rest of them.
    */
   close(): void {
     this.cancelTimer?.();

@@ -190,8 +190,8 @@ export class PipelineRequestWriter {
 
   /**
    * Reserves space for an operation whose oneof message has `kindBytes` bytes, and writes the fields before that
-   * message. Returns the position at which the caller must write the message, before calling `close` with the message's
-   * end position. If an assertion fails in between, the operation isn't added.
+   * message. Returns the position at which the caller must write the message. The caller then calls `close` with the
+   * message's end position. If an assertion fails in between, the operation isn't added.
    */
   private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number): number {
     const w = this.w;

@@ -11,8 +11,9 @@
  *             | u32 crc of the body so far and the packed bytes
  *   footer    u8 3 | u32 frames | u64 plain bytes | u32 crc of the whole file before this field
  *
- * Compressed bytes and their lengths are verified before decompression, because LZ4 itself verifies nothing. The CRC of
- * the whole file can be computed without reading the file, by extending the footer's CRC over its own four bytes.
+ * Compressed bytes and their lengths are verified before decompression, because LZ4 itself verifies nothing. The
+ * footer's CRC covers everything except the file's last four bytes, which hold that CRC. So the CRC of the whole file
+ * can be computed from the footer alone, by continuing the calculation over those four bytes.
  */
 import { ByteReader, ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';

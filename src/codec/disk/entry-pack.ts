@@ -1,6 +1,6 @@
 /**
- * The format of log entries in LevelDB (docs/internals/formats.md). Entries are stored in packs. A pack is one LevelDB
- * record with consecutive entries from one run, which is a sequence of a group's entries that have the same term:
+ * The format of log entries in LevelDB (docs/internals/formats.md). Entries are stored in packs. A run is a sequence of
+ * a group's entries that have the same term. A pack is one LevelDB record with consecutive entries from one run:
  *
  *   key    u32 run | u32 group | u64 index of the last entry
  *   value  u32 crc | u64 term | u32 count | (u8 kind | u32 length | data)…

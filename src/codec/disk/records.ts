@@ -1,6 +1,6 @@
 /**
- * The format of the log's state records, which cover everything except the entries. See the tables in
- * docs/internals/formats.md.
+ * The format of the state records, which hold everything that the Raft log's storage keeps besides the entries, such as
+ * terms, votes and configurations. See the tables in docs/internals/formats.md.
  *
  *   key    u32 group | u8 kind | u64 index          (for a node value: u32 group | u8 kind | name)
  *   value  u8 version | u32 crc | fields
@@ -62,7 +62,7 @@ export interface CheckpointFields {
 }
 
 /**
- * Describes a run, which is a sequence of consecutive entries with the same term, and where the run is stored. The
+ * Describes a run and where it is stored. A run is a sequence of consecutive entries with the same term. The
  * record's key has the run's first index.
  */
 export interface RunFields {
@@ -76,7 +76,7 @@ export interface RunFields {
 
 /** The record that is written each time batches are moved ("drained") from the journal into LevelDB. */
 export interface DrainMark {
-  /** The last batch whose changes are included in the state. */
+  /** The last batch whose changes are included in the state records. */
   readonly batch: BatchNumber;
   /** The sum of `recordDigest` over all other records, modulo 2^32. */
   readonly checksum: number;

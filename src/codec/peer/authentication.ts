@@ -32,7 +32,7 @@ const FLAGS_MAX = 7;
 export interface KeyOffer {
   /** This side accepts a connection without a key, if the other side does too. */
   readonly isOpen: boolean;
-  /** The connection is only for fetching the listener's secret. */
+  /** The connecting node (the dialer) only wants to fetch the cluster secret from the accepting node (the listener). */
   readonly isFetch: boolean;
   /** Null if this side has no secret, in which case `secretId` and `cluster` are meaningless. */
   readonly stage: SecretStage | null;

@@ -10,9 +10,9 @@
  *   map          u64 version | u32 length | encoded map
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
- * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next. It
- * identifies the read's witness, which is the forwarding node's replica. The leader can count the witness toward the
- * quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
+ * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next. This
+ * is sent with reads, and identifies the forwarding node's own replica, called the witness. The leader can count the
+ * witness toward the quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
  *
  * `lane` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
@@ -500,15 +500,13 @@ const ADDRESSES_BYTES_MIN = 22;
 
 export interface MemoryRow {
   readonly group: GroupId;
+  /** The number of bytes that count against the shard's budget. */
   readonly charge: number;
   readonly items: number;
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
-  /**
-   * The part of `charge` that comes from keys that have a placement and are never evicted, such as job queues. `charge`
-   * is the number of bytes that count against the shard's budget.
-   */
+  /** The part of `charge` used by keys that a placement rule protects from eviction, such as job queues. */
   readonly queueBytes: number;
   /**
    * `strayBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own. `evictableBytes`

@@ -5,8 +5,9 @@
  *
  * A frame is normally one `whole` piece. A frame above 256 KiB is a `first` piece (u32 total length, then bytes)
  * followed by `more` pieces until the total is reached. Small frames may be interleaved with a large frame's pieces,
- * but the sender does this only when order doesn't matter. Only one large frame is sent at a time. The forward channel
- * shares the raft channel's connection, and its frames use `wholeForward` and `firstForward` instead.
+ * but the sender does this only when order doesn't matter. Only one large frame is sent at a time. The `forward` and
+ * `raft` channels (ports/peer-network.ts) share a connection. To tell them apart, `forward` uses `wholeForward` and
+ * `firstForward` instead of `whole` and `first`.
  *
  * `FrameParser` consumes bytes as they arrive. It throws `MalformedFrame` on garbage, an oversized length, an unknown
  * kind or a CRC mismatch, and the connection is then unusable.

@@ -8,8 +8,8 @@
  *   welcome  u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text
  *            | string16 clusterId | u32 nodeId | u64 bootNumber | string16 nonce
  *
- * The versions are cluster versions (base/cluster-version.ts). Each side sends the range that its build supports and
- * its active version.
+ * The versions are cluster versions (base/cluster-version.ts). Each side sends its active version, and the range that
+ * its build supports.
  */
 import {
   ByteReader,
@@ -168,7 +168,7 @@ function refusalOf(number: number): HandshakeRefusal | null {
 // number with a different nonce, means that the data directory was copied or restored. Such a node may have forgotten
 // votes and acknowledgments, so it is rejected.
 //
-// If the directory is copied while the node is running, the copy starts with the next boot number, just like a restart.
+// If a running peer's directory is copied, the copy starts with the next boot number, just like a restart.
 // After a real restart, however, the old process has exited and its connections are closed. So if the old process is
 // still connected to this node, the new process has to wait until the meta group decides which of the two continues.
 
@@ -193,7 +193,7 @@ export type Verdict =
  */
 export class HandshakeGuard {
   /**
-   * The latest start seen for each node. Holds at most `UNREGISTERED_MAX` more nodes than the meta group has reported.
+   * The latest start seen for each node. Its size is limited to that of `registeredStarts` plus `UNREGISTERED_MAX`.
    */
   private readonly latestStarts = new Map<NodeId, PeerStart>();
   /** The start that the meta group has registered for each node. */

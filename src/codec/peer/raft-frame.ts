@@ -39,7 +39,7 @@ import {
 const VERSION = 1;
 const FLAG_ENDINGS = 1;
 const FLAG_SHORT = 2;
-/** Any other flag would come from a later version, which the handshake already rejects. */
+/** Other flags are invalid. Only a later protocol version could set them, and the handshake rejects such a version. */
 const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT;
 const COUNT_AT = 30;
 export const RAFT_FRAME_HEADER_BYTES = 34;
@@ -57,8 +57,9 @@ export interface RaftFrameHeader {
 }
 
 /**
- * The groups in which a node has lost leadership since it started. A receiver wakes its quiesced replicas that still
- * treat that node as their leader.
+ * The groups in which a node has lost leadership since it started. Idle (quiesced) groups send no heartbeats, so their
+ * followers wouldn't notice the loss. A receiver therefore wakes its quiesced replicas that still treat that node as
+ * their leader.
  */
 export interface LeadershipEndings {
   /** How many times the node has lost leadership. At least 1. */
@@ -200,7 +201,7 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //
 // The encoding is canonical, so each message has exactly one byte representation. Decoding copies entry data once,
 // because frames are views into a socket's buffer. Data above `COPIED_FRAME_BYTES_MAX` isn't copied, because the
-// receiver may keep a frame of that size.
+// network layer never reuses the buffer of such a large frame.
 
 /** Numbers are sent on the wire, and must never be reused. */
 const TYPE_NUMBERS: Record<MessageType, number> = {

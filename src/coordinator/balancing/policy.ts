@@ -3,7 +3,8 @@
  * leader, moves a replica, splits a shard, or merges two shards. Pure: it takes the meta group's state, the leaders'
  * reports and the time, and returns at most one decision.
  *
- * All times are multiples of the `balance.windowMs` setting.
+ * A node's fair share is its part of the cluster's total load, in proportion to its weight. A hand-over is a transfer
+ * of keys between shards, as in a split or merge. All times are multiples of the `balance.windowMs` setting.
  */
 import {
   must,
@@ -74,8 +75,8 @@ const OPERATOR_REST_WINDOWS = 60;
  */
 export const SMALLER_PERCENT_MIN = 10;
 /**
- * A shard isn't split for load if its load is less than this fraction of its node's fair share. A shard with so little
- * load doesn't prevent the cluster's load from being spread.
+ * A shard isn't split for load if its load is less than this fraction of its node's fair share. Such a shard is already
+ * small enough for the load to be spread evenly.
  */
 const SPLIT_LEVEL_MIN = 1 / 4;
 /**
@@ -195,8 +196,8 @@ export class BalancePolicy {
       merge(round) ??
       this.release(round);
     if (decision === 'wait' || decision === null) return null;
-    // The planner (planning/planner.ts) balances by count, and its plans take priority over this decision. It is
-    // expensive, so it runs last.
+    // The planner (planning/planner.ts) balances the number of replicas per node, and its plans take priority over this
+    // decision. The planner is expensive, so it runs last.
     if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
     this.changedAtMs = nowMs;
     return decision;
@@ -310,7 +311,8 @@ function mayHandOver({ state, settings, facts }: Round): boolean {
   const wasAborted = state.plans.some(
     (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // Ignore expired holds. They aren't removed until a hand-over is waiting for them.
+  // A restore takes a hold to block hand-overs. Ignore expired holds, because they are removed only once a hand-over is
+  // waiting to start.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
@@ -323,7 +325,7 @@ function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
   }));
 }
 
-/** Splits a shard when the cluster has more nodes or processes than replicas, so that empty nodes get data. */
+/** Splits a busy or large shard if some node has no replicas, so that the empty node gets data. */
 function splitForEmptyNodes(round: Round): BalanceDecision | null {
   const { state, settings, facts, shards } = round;
   const empty = emptyNodes(round, shards);
@@ -421,7 +423,8 @@ function merge(round: Round): BalanceDecision | null {
     return { target, source, ...sums, isTiny: left.tinyWithNext.lengthMs >= quietMs };
   });
   for (const { target, source, bytes, load, isTiny } of pairs.sort((a, b) => a.bytes - b.bytes)) {
-    // The merged shard must also stay well below the threshold for being split again to fill an empty node.
+    // While a node is empty, shards are split at lower thresholds. So if a node would be empty after the merge, the
+    // merged shard must stay well below those thresholds too.
     const others = shards.filter((shard) => shard !== source);
     if (!isTiny && emptyNodes(round, others).length > 0) continue;
     const { id, firstSlot, lastSlot } = source.shard;

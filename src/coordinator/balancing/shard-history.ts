@@ -23,7 +23,7 @@ import { splitPoints } from '../planning/hand-over-requests.js';
 export const STEPS_PER_WINDOW = 6;
 /** A merged shard must stay below this fraction of the split thresholds. */
 const MERGE_RATIO = 1 / 4;
-/** A shard is split at this fraction of the split thresholds if that gives an empty node a replica. */
+/** If a split would give an empty node a replica, the size and load thresholds are lowered to these fractions. */
 export const SPREAD_BYTES_RATIO = 1 / 16;
 export const SPREAD_LOAD_RATIO = 1 / 4;
 
@@ -41,8 +41,9 @@ export interface LeaderReport {
 }
 
 /**
- * Returns the split point that comes closest to halving the slots' total weight, for a leader's report. If one slot has
- * most of the weight, the first split leaves it at one end of a shard, and a second split gives it its own shard.
+ * Returns the split point that comes closest to halving the slots' total weight (their load or their size). Leaders
+ * include it in their reports. If one slot has most of the weight, the first split leaves it at one end of a shard, and
+ * a second split gives it its own shard.
  */
 export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number>): SplitPoint {
   if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0 };
@@ -69,8 +70,9 @@ export class Streak {
 }
 
 /**
- * Each node's recent load levels. A level is the node's load divided by its fair share. A single measurement is off by
- * a few percent, so among many nodes, some always look busier than they are.
+ * Each node's recent load levels. A level is the node's load divided by its fair share. Several levels are kept because
+ * a single measurement is off by a few percent. In any one round, some nodes of a large cluster would look busier than
+ * they are.
  */
 export class LevelHistories {
   private levels = new Map<NodeId, number[]>();

@@ -1,8 +1,8 @@
 /**
  * One attempt at a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared to
- * commit.
+ * commit. A hand-over moves keys from source shards to target shards.
  *
- *   1. Send the shards their ownership, and the targets their settings.
+ *   1. Send each shard its ownership (the keys that it owns now and will own next). Send the targets their settings.
  *   2. Copy in rounds, as far as the targets' memory allows.
  *   3. Seal the sources, which stops commands on the moving keys, and copy the last changes.
  *   4. Prepare all shards, and check that the counts of keys sent and received (the tallies) match.
@@ -60,8 +60,8 @@ const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
 /**
- * If rounds are slow, batches grow up to this size, so that the copy still runs at `LEAST_SPEED_RATIO` times its speed
- * limit.
+ * If rounds are slow, batches grow up to this size, so that the copy still reaches a fraction (`LEAST_SPEED_RATIO`) of
+ * its speed limit.
  */
 const COPY_BYTES_MAX = 512 * 1024;
 const LEAST_SPEED_RATIO = 1 / 32;
@@ -169,7 +169,10 @@ export class Attempt {
     this.placements = must(this.shards[0], 'a shard in an attempt').next.placements;
   }
 
-  /** @param restMs The delay between sending the shards their ownership, which unseals them, and the first round. */
+  /**
+   * Sending the shards their ownership unseals any that an earlier attempt sealed. The first round then waits for
+   * `restMs`, so that the commands that were blocked can run.
+   */
   start(delayMs: number, restMs: number): void {
     this.after(delayMs, () =>
       forAll(

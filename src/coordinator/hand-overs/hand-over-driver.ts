@@ -1,7 +1,8 @@
 /**
- * Drives the active hand-over through its phases, and retires merged shards (docs/decisions/0110-hand-over.md). Each
- * step is committed in the meta group before it is acted on. A coordinator continues only attempts that it started
- * itself.
+ * A hand-over moves keys from source shards to target shards (docs/decisions/0110-hand-over.md). This file drives the
+ * active hand-over through its phases, and retires shards that were merged into others. Each step is committed in the
+ * meta group before it is acted on. A new coordinator doesn't continue its predecessor's attempt at copying the keys
+ * (attempt.ts), but starts a new one.
  */
 import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
@@ -27,7 +28,10 @@ import { Attempt, forAll, SEALED_MS_MAX, type HandOverProgress } from './attempt
 
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
-/** How long the shards may stay sealed. This doubles each time an attempt fails while they are sealed. */
+/**
+ * How long the shards may stay sealed, which blocks commands on the moving keys. The limit doubles each time an attempt
+ * fails while they are sealed.
+ */
 const SEALED_MS = 2000;
 /** The delay before a plan's third attempt. It doubles with each further attempt. */
 const BACKOFF_MS = 100;
@@ -128,7 +132,8 @@ export class HandOverDriver {
   }
 
   /**
-   * Notifies the targets' leaders of the commit directly. They would learn of it from the map, but clients are waiting.
+   * Tells each target shard's leader that the hand-over has committed. The leaders would also learn this from the shard
+   * map, but that takes longer, and clients are waiting.
    */
   private openTargets(state: MetaState, { targets, progress, sealedAtMs }: Attempt): void {
     const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
@@ -142,8 +147,8 @@ export class HandOverDriver {
   }
 
   /**
-   * Calls `then` if every shard has applied its ownership and has deleted the keys that it doesn't own. Otherwise, a
-   * later poll checks again.
+   * Sends each shard its ownership (the set of keys that it owns). Calls `then` if every shard has applied it and has
+   * deleted all other keys. Otherwise, a later poll checks again.
    */
   private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
     let isSettled = true;
@@ -165,8 +170,8 @@ export class HandOverDriver {
   /**
    * Compares the shards with the map after the meta group was recovered, because a shard may have applied a hand-over's
    * commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits the hand-over
-   * in the meta group again. For any other commit, the coordinator waits until some node sends a map from before the
-   * recovery (docs/decisions/0115-changing-shards.md).
+   * in the meta group again. Any other commit has to be copied from a map that contains it, so the coordinator waits
+   * until some node sends such a map (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
     const { ports } = this;
@@ -185,8 +190,8 @@ export class HandOverDriver {
         if (status !== null && (status.hasSameKeys || status.epoch <= (shard.epoch ?? 0))) return done();
         isConfirmed = false;
         if (status === null || copying === undefined || !takingPart.includes(shard)) return done();
-        // Ask whether the shard has applied the commit. With epoch 0, this command changes nothing and only reports
-        // whether the shard owns these keys.
+        // Ask whether the shard has applied the commit. The command lists the keys that the shard owns after the
+        // commit. A shard ignores an ownership with epoch (version) 0, but still reports whether it owns those keys.
         const w = new ByteWriter(256);
         encodeSetOwnership(w, { ...keysAfter(state, copying.handOver, shard), epoch: 0, next: null });
         ports.askShard(shard.id, w.view(), (result) => {
@@ -204,7 +209,8 @@ export class HandOverDriver {
 
   /**
    * Retires merged shards once they are no longer needed. A merged shard is needed while a node may still look up a
-   * write's outcome there, or while one of its pops may be redelivered.
+   * write's outcome there, while elements popped from it (by LPOP, for example) may have to be redelivered, or while it
+   * has an unfinished cross-shard transaction.
    */
   private retireMergedShards(state: MetaState, open: HandOverPlan | undefined, nowMs: MonoMs): void {
     const { ports, retireAtMs } = this;

@@ -1,4 +1,7 @@
-/** Hand-over metrics, including how long the active hand-over has been stalled. Only the coordinator records them. */
+/**
+ * Metrics for hand-overs, which move keys between shards. They include how long the active hand-over has been stalled.
+ * Only the coordinator records them.
+ */
 import type { Counter, Histogram, MetricsRegistry, MonoMs } from '../../base/index.js';
 import { isPlanFinished, openHandOver, type HandOverPhase, type MetaState } from '../../meta/index.js';
 import type { HandOverProgress } from './attempt.js';
@@ -10,8 +13,8 @@ interface Watched {
   readonly plan: number;
   phase: HandOverPhase;
   /**
-   * The most bytes that any attempt has copied. Only exceeding this counts as progress, so repeatedly failing attempts
-   * don't.
+   * The most bytes that any attempt has copied. Copying counts as progress only beyond this mark, so a hand-over whose
+   * attempts keep failing shows up as stalled.
    */
   bytesMax: number;
   progressedAtMs: MonoMs;

@@ -3,9 +3,9 @@
  * group has committed and the state that the group reports. The coordinator keeps requesting the next step until the
  * move is finished. If the coordinator dies, the next one may repeat a step, so every step must be idempotent.
  *
- * In a recovery (docs/decisions/0018-lost-majority.md), the group has no leader to query. Instead, the surviving
- * replica's node is ordered to create the replica's successor, repeatedly until the meta group has recorded the
- * successor.
+ * In a recovery (docs/decisions/0018-lost-majority.md), the group has no leader to query. Instead, the coordinator
+ * orders the surviving replica's node to create a successor, which is that replica under a new id. It repeats the order
+ * until the meta group lists the successor as a member.
  */
 import { type NodeId, type ReplicaId, must, numbered } from '../../base/index.js';
 import {
@@ -35,7 +35,7 @@ export type Step =
     }
   /** Checks whether a node still has a replica that was removed from its group. */
   | { readonly kind: 'ask_gone'; readonly placement: ReplicaPlacement }
-  /** Orders the replica `from` to continue alone, under the id in `placement` and with this configuration version. */
+  /** Makes the replica `from` its group's only member, with the id in `placement` and this configuration version. */
   | {
       readonly kind: 'create_successor';
       readonly placement: ReplicaPlacement;
@@ -146,7 +146,8 @@ function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: 
   const waiting = addedLearners(move, members);
   if (isJoint) return order('observe');
   const isLost = move.add.some((placement) => !isMember(members, placement));
-  // If the replicas to remove are gone, the change was made, regardless of what has happened to the new replicas since.
+  // If the replicas to remove are gone, the membership change has already happened, even if a new replica has left the
+  // group since then.
   const isUnchanged = leaving.length > 0 || move.drop.length === 0;
   if (isLost && isUnchanged) return facts.isAborting ? advance('aborting') : withFreshIds(move, members);
   // The meta group must learn of the change before the move advances. Otherwise, the planner would see the old members
@@ -203,9 +204,10 @@ export function cleanUp(move: Move, { gone, isAlive, isOverdue }: MoveFacts): St
 }
 
 /**
- * Assigns new ids to the move's new replicas that aren't in the group. That happens if their ids were used for
- * something else, or if they became suspect and were replaced. If the target node already has a learner, such as a
- * suspect learner's successor, the move uses that learner, because a node can have only one replica per group.
+ * Assigns new ids to the move's new replicas that aren't in the group. A replica can be missing because its id was used
+ * for something else, or because it became suspect (it may have lost data) and was replaced. If the target node already
+ * has a learner, such as a suspect learner's successor, the move uses that learner, because a node can have only one
+ * replica per group.
  */
 function withFreshIds(move: Move, members: GroupMembers): Step {
   let next = members.highestId;

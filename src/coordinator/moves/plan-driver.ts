@@ -1,10 +1,10 @@
 /**
- * Executes plans. Each poll advances every open move by one step, as decided by move-steps.ts, and finishes plans whose
- * moves are done. The state kept between polls can be lost at any time: a new coordinator starts with none, and queries
- * the groups again.
+ * Executes plans, such as draining a node, that consist of replica moves. Each poll advances every unfinished move by
+ * one step, as decided by move-steps.ts, and finishes plans whose moves are done. The state kept between polls can be
+ * lost at any time: a new coordinator starts with none, and queries the groups again.
  *
  * Invariants:
- *   - A move has at most one order or proposal in flight.
+ *   - A move has at most one request in flight: an order to a group or node, or a proposal to the meta group.
  *   - Nothing is done in a phase until the meta group has committed that phase.
  *   - No node takes part in more than `moves.perNodeMax` moves at a time.
  */
@@ -346,7 +346,8 @@ export class PlanDriver {
 
   private factsOf(plan: Plan, reportedVersion: number, track: MoveTrack, nowMs: MonoMs): MoveFacts {
     const { seen, gone, downSinceMs, enteredAtMs, phase } = track;
-    // The `cleaning` phase times out too, because a node that doesn't confirm eventually deletes its data on its own.
+    // In `cleaning`, the move waits for nodes to confirm that they have deleted their old replicas. This wait times out
+    // even if the nodes are up, because they eventually delete the data on their own.
     const sinceMs = phase === 'cleaning' ? enteredAtMs : downSinceMs;
     return {
       seen,
@@ -393,10 +394,10 @@ function keyOf(plan: number, move: number): string {
 }
 
 /**
- * A draining node's moves wait for it to give up its leaderships, but start anyway if it has given up none for this
- * long. A transfer normally starts within half a second and takes milliseconds. However, a wrong clock or a slow disk
- * can keep other nodes from leading for a long time. The drain can't wait that long, because the draining node's own
- * disk may be failing.
+ * The moves of a drain wait until the draining node leads no groups. They start anyway if the node has transferred no
+ * leadership for this long. A transfer normally starts within half a second and takes milliseconds. However, a wrong
+ * clock or a slow disk can keep other nodes from leading for a long time. The drain can't wait that long, because the
+ * draining node's own disk may be failing.
  */
 const STUCK_MS = 5_000;
 

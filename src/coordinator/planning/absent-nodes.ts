@@ -1,4 +1,4 @@
-/** Tracks absent nodes: dead nodes, flapping nodes, and nodes that can be forgotten. */
+/** Tracks absent nodes: dead nodes, flapping nodes, and nodes that can be forgotten (dropped from the member list). */
 import type { MonoMs, NodeId, WallMs } from '../../base/index.js';
 import {
   encodeBeginPlan,
@@ -98,13 +98,13 @@ export function flappingNodes(
 }
 
 /**
- * How long until an absent node is forgotten if a newer member has moved to its address. A node whose address was taken
- * by a node with an empty data directory is forgotten immediately.
+ * How long to wait before forgetting an absent node whose address now belongs to a newer member. There is no wait if
+ * that member started at the address with an empty data directory.
  */
 const REPLACED_MS = 300_000;
 /**
- * How long until any other absent node is forgotten. The node may come back after it is repaired, and keeps its id
- * until then.
+ * How long until any other absent node is forgotten. The wait is long so that the node still has its id if it comes
+ * back after its machine is fixed.
  */
 const AWAY_MS = 24 * 3_600_000;
 const RETRY_MS = 1_000;
@@ -142,7 +142,11 @@ export class NodeForgetter {
     });
   }
 
-  /** The first node and drained nodes can't be forgotten. If they are gone and hold no data, they are removed instead. */
+  /**
+   * The cluster's first node and draining nodes can't be forgotten. If such a node is gone and holds no data, this
+   * starts a `remove` plan for it instead. Unlike a forgotten node, a removed node is remembered, and is rejected if it
+   * returns.
+   */
   private removeEnded(state: MetaState, nowMs: MonoMs): void {
     const gone = state.nodes.find(
       ({ id, state: nodeState }, index) =>

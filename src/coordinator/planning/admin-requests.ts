@@ -53,8 +53,8 @@ export function planToLeave(
 }
 
 /**
- * Describes the merged shards on the leaving node that have lost their majority. Clients don't notice that such a shard
- * is unavailable, so it is easy to miss that the plan is waiting for it.
+ * Describes the leaving node's shards that were merged into another shard and have lost their majority. Such a shard
+ * has no slots, so clients don't notice that it is unavailable. It is then easy to miss that the plan waits for it.
  */
 function lostMergedShards({ shards }: MetaState, { isAlive }: NodeFacts, leaving: NodeId): string[] {
   return shards.flatMap(({ id, mergedAtMs, replicas }) => {
@@ -105,7 +105,7 @@ export function planToRebalance(state: MetaState, facts: NodeFacts): PlanDecisio
 }
 
 /**
- * Adds a list of the nodes that are down to the problems, because the problems may go away once those nodes are back.
+ * If there are problems, appends a sentence for each node that is down, because its return may solve them.
  */
 function withDownNodes(
   problems: readonly string[],

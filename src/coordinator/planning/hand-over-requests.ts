@@ -1,6 +1,7 @@
 /**
- * Turns split, merge and slot move requests into hand-overs. It validates the slots, and chooses where to split and
- * which nodes get a new shard. Pure. The meta group validates the hand-over again when it starts it.
+ * Turns split, merge and slot move requests into hand-overs, which transfer keys between shards. It validates the
+ * slots, and chooses where to split and which nodes get a new shard. Pure. The meta group validates each hand-over
+ * again before starting it.
  */
 import {
   count,
@@ -39,7 +40,7 @@ type RequestOf<Action> = Extract<HandOverRequest, { action: Action }>;
 /** How much data or load a slot has, in any unit. */
 export type SlotWeights = (slot: Slot) => number;
 
-/** A hand-over of slots, as opposed to a hand-over of placed keys. */
+/** A hand-over of slots, as opposed to one that moves a key prefix or a database to a chosen shard. */
 export type SlotHandOver = Required<Omit<NewHandOver, 'placements' | 'routingVersion' | 'isAutomatic'>>;
 
 /** `handOvers` is in execution order. Only a split into more than two parts has more than one. */
@@ -112,9 +113,7 @@ function planSplit(
   return { refusal: { code: 'REFUSED', message } };
 }
 
-/**
- * The number of replicas that a new shard gets. A cluster with fewer machines than replicas has one on each machine.
- */
+/** The number of replicas that a new shard gets. This is the configured number, but at most one per machine. */
 function replicasOfNewShard(state: MetaState): number {
   const machines = state.nodes
     .filter((node) => node.state === 'up')
@@ -177,7 +176,10 @@ export function nodesForNewShard(
   return [...chosen].sort((a, b) => ledBy(a) - ledBy(b));
 }
 
-/** The fraction of the total weight that is spread evenly, so that slots with no weight are divided too. */
+/**
+ * Every slot gets the same small extra weight, so that a run of empty slots is also shared out among the parts. The
+ * extra weights add up to this fraction of the measured total.
+ */
 const EVEN_SHARE = 0.01;
 
 /**

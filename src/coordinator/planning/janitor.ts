@@ -1,7 +1,11 @@
 /**
- * Removes orphaned learners. They can be left behind by an order that arrived late, or by a plan whose last steps never
- * reached the meta group. A learner is needed only if an open move names it or it is replacing a suspect replica on its
- * node. Replicas that a node has but their group doesn't know about are removed by that node
+ * Removes orphaned learners. A learner can be left behind if the coordinator's order to add it arrives late, or if the
+ * last steps of a plan, such as draining a node, are never recorded in the meta group.
+ *
+ * A learner is kept while its shard has an unfinished replica move. It is also kept if it is replacing a replica on the
+ * same node that may have lost data (a suspect replica).
+ *
+ * A node may also have a replica that isn't a member of its Raft group. The node removes such a replica itself
  * (node/replicas/lifecycle.ts).
  */
 import { META_GROUP, type GroupId, type MonoMs, type ReplicaId } from '../../base/index.js';

@@ -52,15 +52,15 @@ function roleOf(
 }
 
 /**
- * The distinct nodes that have a voter. While a suspect replica is being replaced, both it and its successor are voters
- * on the same node. If they counted as two, the shard would seem to have one replica too many, and a healthy replica on
- * another node would be removed.
+ * The distinct nodes that have a voter. A replica that may have lost data is replaced by a new one on the same node,
+ * and for a while both are voters. If they counted as two, the shard would seem to have one replica too many, and a
+ * healthy replica on another node would be removed.
  */
 export function votersOf(replicas: GroupMembers['replicas']): NodeId[] {
   return [...new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node))];
 }
 
-/** The nodes of each shard's voters, as they will be after open moves finish. */
+/** The nodes of each shard's voters, as they will be after the open (unfinished) moves complete. */
 export function placedShards(state: MetaState): PlacedShard[] {
   const open = openMoves(state);
   return state.shards.map(({ id, replicas }) => {

@@ -69,9 +69,9 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
 }
 
 /**
- * The changes to the preferred leaders that move them off leaving nodes, and that make all nodes lead the same number
- * of shards. The numbers aren't evened out while the balancer chooses leaders by load. They aren't evened out during a
- * hand-over either, because a leader change restarts its copy.
+ * Returns new preferred leaders, so that leaving nodes lead no shards and the other nodes lead equal numbers of shards.
+ * The numbers aren't evened out while the balancer chooses leaders by load. They aren't evened out while keys move
+ * between shards (a hand-over) either, because a leader change restarts the copying.
  */
 export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
   const nodes = placementNodes(state, facts);
@@ -136,8 +136,8 @@ interface MetaChange {
 
 /**
  * The membership change that the meta group needs, or null. With two nodes, the second gets only a learner, because two
- * voters would lose their majority if either node failed. A third node doesn't count while it is waiting for admission,
- * or if it is down and has never been a voter. Processes on the same machine count as one node.
+ * voters would lose their majority if either node failed. The group doesn't grow to three voters while the third node
+ * is waiting for admission or is down. Processes on the same machine count as one node.
  */
 function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): MetaChange | null {
   if (openMoves(state).has(META_GROUP)) return null;
@@ -148,7 +148,7 @@ function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): Meta
   const copies = replicas
     .filter(({ isLearner, node }) => isLearner && !voters.includes(node))
     .map(({ node }) => node);
-  // A node that is down isn't made a voter, but its absence doesn't shrink the group either.
+  // A node that is down doesn't become a voter. If it already is one, it still counts, so the group doesn't shrink.
   const able = countMachines(present.filter(({ id, role }) => role === 'takes' || voters.includes(id)));
   const machines = countMachines(present);
   const votersMax = votersMaxOf(Math.min(machines, Math.max(able, voters.length)));

@@ -1,6 +1,6 @@
 /**
- * Validates an operator's requests to recover a shard, either after the shard lost its majority or after applying a
- * request in its log threw an exception.
+ * Validates an operator's requests to recover a shard. There are two cases: the shard lost its majority, or its
+ * replicas halted because a log entry caused an exception.
  */
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { Halt } from '../../group/index.js';
@@ -18,7 +18,7 @@ export interface HaltReport extends Halt {
   /**
    * - `halted`: The replica still takes part in Raft.
    * - `retrying`: Its node restarted, and it is about to retry the entry.
-   * - `parked`: It has left Raft, because the shard's replica on this node has already been rebuilt too often.
+   * - `parked`: It has left Raft and won't be rebuilt, because this node has rebuilt the shard too often already.
    */
   readonly state: 'halted' | 'retrying' | 'parked';
 }
@@ -78,7 +78,7 @@ export function planToRecover(
 
 /**
  * Returns warnings about cross-shard transactions that a recovery may leave partly applied. There is no way to know
- * whether the lost entries had any, so the first warning applies whenever the cluster has more than one shard.
+ * whether the lost entries contained such transactions, so the warning about them is always included.
  */
 function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport): string[] {
   const lost =
@@ -86,7 +86,7 @@ function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport
     `Shards that are still waiting for a lost decision from shard ${group} will abort; run quorate doctor first to see their keys`;
   const prepared =
     `transactions that hold locks in this replica: ${preparedParts}. ` +
-    'Each is applied only if its home shard still has the commit record. Otherwise it is dropped here, even if other shards have applied it';
+    'Each is applied only if the shard that recorded its commit still has that record. Otherwise it is dropped here, even if other shards have applied it';
   return preparedParts === 0 ? [lost] : [lost, prepared];
 }
 
@@ -148,8 +148,8 @@ export type SkipDecision =
   | { readonly request: SkippedRequest | null; readonly losses: readonly string[] };
 
 /**
- * Decides whether a request that threw while being applied may be skipped, which turns it into an error
- * (docs/decisions/0073-apply-failures.md). This is a pure function of the replicas' reports.
+ * Decides whether a request that threw while being applied may be skipped (docs/decisions/0073-apply-failures.md). A
+ * skipped request gets an error reply instead of running. This is a pure function of the replicas' reports.
  *
  * Invariant: every member is either halted at or before the request, or abandoned by the operator.
  */

@@ -4,8 +4,8 @@
  * One joint consensus change then swaps the two.
  *
  * Each node does this for the groups that it leads. A rejected change is retried at the next poll. A new leader resumes
- * from the configuration: two members on one node show that a swap has started, even if the suspect replica is gone by
- * then.
+ * an unfinished swap, which it recognizes by two members on the same node in the configuration. That works even if the
+ * suspect replica no longer responds.
  */
 import type { GroupId, ReplicaId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -46,8 +46,8 @@ export class SuspectRepair {
   private repair(replica: Replica): boolean {
     if (replica.raft.role !== 'leader') return false;
     const { configuration } = replica;
-    // Handle the newest suspect replica first. It may be the successor of an older suspect replica, which it can't
-    // replace while it is suspect itself.
+    // Handle the newest suspect replica first. A successor can become suspect too, and must then be replaced before the
+    // original swap can finish.
     const follower = replica.raft.status().followers.findLast(({ suspect }) => suspect);
     const suspect = follower?.id ?? supersededOf(configuration);
     if (suspect === 0) return false;

@@ -56,8 +56,8 @@ export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 /** A frame that reaches this size is sent without waiting for the end of the turn. */
 const FRAME_BYTES_ENOUGH = 64 * 1024;
 /**
- * A node's first frame number is its boot number times this value, so that frame numbers are far apart after a restart.
- * The value is odd, so its multiples cover the whole 32-bit range.
+ * A node's first frame number is `bootNumber` times this value, so that the frame numbers before and after a restart
+ * are far apart. The value is odd, so its multiples cover the whole 32-bit range.
  */
 const NUMBERS_PER_START = 0x9e3779b1;
 
@@ -277,8 +277,9 @@ interface Waiter {
  *   interests        u32 number | u8 interests      sent to all other nodes whenever a node's interests change
  *   interestsKnown   u32 number                     the acknowledgment
  *
- * A node keeps resending its interests until every other node has acknowledged them. So once a client's subscription is
- * confirmed, all reachable nodes are already sending to it.
+ * A node keeps resending its interests until every other node has acknowledged them. The node confirms a client's
+ * subscription only after those acknowledgments, or after `WAIT_TRIES_MAX` retries. So by then, all reachable nodes are
+ * normally sending their messages to this node.
  */
 export class Interests implements BusListener {
   private own = 0;

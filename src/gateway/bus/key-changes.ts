@@ -54,8 +54,8 @@ export interface KeyChangesDeps {
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
- * and any key may have changed. Only a hand-over event can make the version jump. That event carries its u64 version in
- * the key field, and isn't passed to listeners.
+ * and any key may have changed. The version skips ahead only at a hand-over event, which marks a transfer of keys
+ * between shards. That event carries its u64 version in the key field, and isn't passed to listeners.
  */
 export class KeyChanges implements BusListener {
   private readonly listeners: KeyChangeListener[] = [];
@@ -63,8 +63,8 @@ export class KeyChanges implements BusListener {
   /** The version of the last change that was reported for each shard. */
   private readonly versions = new Map<GroupId, number>();
   /**
-   * The highest ID of a shard with slots when this node started listening. For a shard with a higher ID, all changes
-   * are reported, starting with its first.
+   * The highest ID of a shard with slots when this node started listening. A shard with a higher ID got its slots
+   * later, so all of its changes are reported, starting with the first.
    */
   private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);
@@ -178,8 +178,8 @@ export class KeyChanges implements BusListener {
     const { bus, directory, isHeard } = this.deps;
     return directory.map().allShards.some((shard) => {
       const { id } = shard;
-      // Skip a shard that a split is still filling, because it has no changes yet. A merged shard has no slots either,
-      // but it may not have sent its last changes.
+      // Skip a shard that a split is still filling, because it has no changes yet. A shard that was merged into another
+      // has no slots either, but isn't skipped, because its last changes may still be unsent.
       if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
       const leader = directory.leaderOf(id);
       return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));

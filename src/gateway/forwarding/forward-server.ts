@@ -2,9 +2,9 @@
  * Runs the commands that other nodes forward to this node's shard leaders. It never forwards a command again, which
  * could cause loops. If another node is the leader, the command is rejected with that node's ID.
  *
- * All responses to one node from one turn of the host's loop share a frame. If the link is full, frames are buffered up
- * to a limit until it drains. If the commands came through a relay, the responses go back through the same relay
- * (relays.ts).
+ * Responses to the same node share a frame, which is sent at the end of the current turn of the replica loop
+ * (src/host). If the link is full, frames are buffered up to a limit until it drains. If a third node relayed the
+ * commands, the responses go back through that relay (relays.ts).
  */
 import {
   ByteWriter,
@@ -39,7 +39,7 @@ const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /** Pending commands are counted in units of this size. Each takes at least two units to account for its overhead. */
 const UNIT_BYTES = 64;
 /**
- * A command's token is its request ID plus this factor times its number of units. The token therefore shows how many
+ * A pending command is identified by a token: `units * UNIT_FACTOR + request ID`. The token therefore shows how many
  * units to free when the command finishes.
  */
 const UNIT_FACTOR = 4294967296;
@@ -70,8 +70,8 @@ class PeerAnswers implements CommandSink {
   private held: Uint8Array[] = [];
   heldBytes = 0;
   /**
-   * True once the link has broken. Responses are then dropped, because the node may have restarted and reused their
-   * IDs.
+   * True once the link has broken. Responses are then dropped, because the forwarding node may have restarted and
+   * reused the request IDs.
    */
   dead = false;
   readonly spans: CommandSpans | null;

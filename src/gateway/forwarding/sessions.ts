@@ -60,17 +60,19 @@ export class SessionGrants {
 }
 
 /**
- * If a shard rejects the node's session because its session table is full, writes that don't need a session are sent
- * without one for this long.
+ * For most forwarded writes, the node's session is optional. If a shard rejects the session because its session table
+ * is full, those writes are sent without a session for this long.
  */
 const WITHOUT_SESSION_MS = 1_000;
 /**
- * How often a session checks whether it needs to send `settle`, once it has been passed to `watch` (see `NodeSession`).
+ * How often a session in `NodeSessions.unsettled` checks whether to send a `settle` operation, which tells the shard
+ * which replies it may drop (see `NodeSession`).
  */
 const SETTLE_MS = 20;
 /**
- * While a pop is unsettled (its reply hasn't been confirmed as delivered), the node sends the shard a keepalive at this
- * interval. It is well below `REDELIVER_AFTER_MS`.
+ * A pop, such as `LPOP`, is unsettled until the node confirms that the reply was written to the client. Until then, the
+ * node sends the shard a keepalive at this interval, so that the shard doesn't redeliver the popped elements. The
+ * interval is well below `REDELIVER_AFTER_MS`.
  */
 const ALIVE_MS = 2_000;
 /** A shard's memory overhead for each stored reply. */
@@ -182,7 +184,10 @@ export class NodeSession implements ResultSink {
   private keptBytes = 0;
   private wasUsed = false;
   private isWatched = false;
-  /** The number of pops that the shard has recorded, but that haven't been written to their clients or put back. */
+  /**
+   * The number of open pops. A pop is open from when the shard records it until its reply is written to the client or
+   * its elements are put back.
+   */
   private openPops = 0;
   /**
    * The sequences of delivered pops. `written` is for the next `settle`, and `settling` is for the `settle` in flight.

@@ -1,6 +1,6 @@
 /**
- * Forwards commands to the nodes that lead their shards. All commands for one node from one turn of the host's loop
- * share a frame.
+ * Forwards commands to the nodes that lead their shards. Commands for the same node are collected in a batch, and are
+ * sent as one frame at the end of the current turn (`Host.atTurnEnd`).
  *
  * Each frame is kept until all of its commands have responses, so a rejected command can be sent elsewhere without a
  * separate copy. The forwarder never resends anything itself. When a link breaks, it reports the commands that were in
@@ -25,7 +25,10 @@ import { isWriteOp, KvError, Tag } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { firstHop, type Relays } from './relays.js';
 
-/** The maximum number of commands per frame. A request's ID is its batch number times this value, plus its position. */
+/**
+ * The maximum number of commands per frame. A forwarded command's id is its batch's number times this value, plus the
+ * command's position in the batch.
+ */
 const BATCH_COMMANDS_MAX = 4096;
 /**
  * The size limit of a frame with several commands. Only a frame with a single command can be larger, so batching never
@@ -83,8 +86,8 @@ export interface ShardForwarderDeps {
   /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
   /**
-   * Lets the caller copy a command that may have to be resent. Called just before a session error is delivered (see
-   * `isSessionRefusal`).
+   * Lets the caller copy a command that may have to be resent. Called just before `sink` gets a session error (see
+   * `isSessionRefusal`), or a failure after which the command may still have taken effect.
    */
   readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }
@@ -338,7 +341,7 @@ export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
 const HopFlag = { quorum: 0x20, readInLog: 0x40, alone: 0x40, afterReads: 0x80 } as const;
 const HOP_COUNT_MASK = 0x1f;
 
-/** Encodes the flags of a command that leaves its connection's node, with a hop count of 1. */
+/** Encodes a command's flags with a hop count of 1, for the first hop from the node that the client is connected to. */
 export function encodeHops(flags: number): number {
   return (
     1 |

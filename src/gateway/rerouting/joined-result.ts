@@ -1,10 +1,10 @@
-/** Waits for the pieces of a divided request (division.ts), and gives its sink one result. */
+/** Waits for the results of all pieces of a divided request (division.ts), and joins them into one result. */
 import { ByteWriter, copyBytes, reasonFromNumber, type ErrorReason } from '../../base/index.js';
 import { isWriteOp, KvError, putFailed, Tag, worseFailure, type Script } from '../../kv/index.js';
 import type { PendingCounts, ResultSink } from '../pending-commands.js';
 import type { Division } from '../division.js';
 
-/** Each piece's token is its index. */
+/** Submit each piece with its index as the token, which is passed back to `onResult`. */
 export class JoinedResult implements ResultSink {
   /** The pieces count as commands of the request's connection, so they stay in order with its other commands. */
   readonly unanswered: PendingCounts;

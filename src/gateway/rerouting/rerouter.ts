@@ -3,16 +3,18 @@
  * (docs/decisions/0111-rerouting.md).
  *
  * A command carries its shard's route tag, which changes whenever the shard starts or stops serving some keys. So once
- * a shard has rejected a command because of its tag, it also rejects all commands sent after it. Their connection then
- * takes a detour, which means that it waits for all responses, and resends the rejected commands before any newer ones.
+ * a shard has rejected a command because of its tag, it also rejects all commands sent after it. The client connection
+ * that sent them then takes a *detour*: the rerouter waits for the outstanding responses, and resends the rejected
+ * commands before any newer ones.
  *
  * A cross-shard transaction also takes a detour. It starts once its connection has no other command in flight, and
  * later commands wait for its result (docs/decisions/0116-transactions-across-shards.md).
  *
  * Invariants:
- * - A tag is used only after the shard has reported it, together with the same keys that this node's map assigns to the
- *   shard.
- * - If a sealed shard might reject a command, none of its connection's later commands are sent until it finishes.
+ * - A tag is used only after the shard has reported it, and only if that report agrees with this node's map about which
+ *   keys the shard owns.
+ * - Near the end of a hand-over, a shard is *sealed*: it rejects commands on the moving keys. If a sealed shard might
+ *   reject a command, later commands from the same connection aren't sent until that command finishes.
  */
 import {
   ALL_SLOTS,
@@ -98,7 +100,10 @@ export interface RerouterDeps {
   readonly ownershipOf: (shard: GroupId) => Ownership;
   /** Sends one of the node's own requests to a shard. */
   readonly submit: (shard: GroupId, request: ByteWriter, sink: ResultSink) => void;
-  /** Frees the row, and sends these requests with the row's deadline and position in the order. */
+  /**
+   * Frees a command's row in `table`, and sends these requests instead. They inherit the command's deadline and its
+   * position among the connection's commands.
+   */
   readonly replace: (row: number, replacements: readonly Replacement[]) => void;
   readonly driver: Pick<TransactionDriver, 'run'>;
   readonly refusals: Counter;
@@ -112,7 +117,7 @@ interface HeldRequest {
   /** The shard that last rejected the request, and the route tag that it rejected. The tag is 0 if there was none. */
   refusedBy: GroupId;
   refusedTag: number;
-  /** Set if the request is a cross-shard transaction, or would become one if its keys were in multiple shards. */
+  /** Set if the request must be atomic. It runs as a cross-shard transaction if its keys are in multiple shards. */
   atomicOrigin: Origin | null;
   /** See `Attempt.isOrdered`. */
   isOrdered: boolean;
@@ -373,8 +378,8 @@ export class Rerouter {
           timeoutMs: 0,
         }),
       );
-      // New commands for shards that are open now needn't be held. Those shards can't receive any of the keys that the
-      // held commands use.
+      // New commands needn't be held if their shard is already open (unsealed and in agreement with the map). None of
+      // the held commands' keys can be moving to such a shard.
       counts.heldFrom = this.openedViews + 1;
     }
     return detour;
@@ -440,7 +445,9 @@ export class Rerouter {
   }
 
   /**
-   * Tries to send a held request. Apart from `done` and `blocked`, it can return:
+   * Tries to send a held request. It returns:
+   * - `done`: the command was sent or answered.
+   * - `blocked`: the command can't be sent yet, and all later commands must wait too.
    * - `awaited`: the command was sent, and the next one must wait for its response.
    * - `skipped`: the command is waiting for a shard's tag, or is queued behind such a command in `waitingShards`. That
    *   shard may be down, so commands for other shards continue.

@@ -15,8 +15,8 @@ export function isAcrossShards({ join, next }: Round): boolean {
 }
 
 /**
- * Whether the request may join a batch. It may not if it has multiple rounds, is likely to fail, or is a pop that may
- * have to be put back.
+ * Whether the request may join a batch. It may not if it has multiple rounds or is likely to fail. Nor may a command
+ * like a pop, whose reply may be the only copy of the data that it removed.
  */
 export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
   const [op = 0, headerFlags] = request;

@@ -1,7 +1,8 @@
 /**
- * Drives the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md). It
- * runs a single attempt. rerouting/rerouter.ts preserves the connection's order and starts any further attempts. The
- * shard that records a transaction's outcome is called its home.
+ * Drives the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md). The
+ * driver makes one attempt at a transaction. Retrying it, and keeping the connection's commands in order, is left to
+ * rerouting/rerouter.ts. The shard that records a transaction's outcome is called its home. The driver locks keys with
+ * `prepare` requests, and then commits by sending `decide` to the home.
  *
  * Invariant: the driver aborts a transaction only before it has sent `decide`, or when the home definitely hasn't
  * committed. In every other case, the participants determine the outcome themselves (resolver.ts).
@@ -45,8 +46,8 @@ import type { Round } from './plans.js';
 export const FINISH_MS = 2000;
 /**
  * How long an ordered attempt (see `Attempt.isOrdered`) may keep locking shards one by one after taking its first lock.
- * It then prepares all remaining shards in parallel, because it has to reach a decision before the resolver releases
- * that first lock.
+ * It then prepares all remaining shards in parallel. Otherwise, the first shard's leader might consider the transaction
+ * abandoned, and have it aborted (resolver.ts).
  */
 const ORDERED_MS_MAX = 750;
 /** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
@@ -80,7 +81,7 @@ export interface Attempt {
   readonly plan: Round;
   /** The map that the plan is based on. */
   readonly map: ShardMap;
-  /** The route tag of each shard of the plan. */
+  /** For each shard of the plan, the tag that lets it detect a request routed with an old map (see `putRouteTag`). */
   readonly tags: ReadonlyMap<GroupId, number>;
   readonly isRead: boolean;
   /**
@@ -117,7 +118,7 @@ interface Step {
 /** Yields requests to send in parallel, and receives their results. */
 type Steps<T> = Generator<readonly Step[], T, readonly Uint8Array[]>;
 
-/** The indexes of a round's pieces that run in one shard. */
+/** One shard's share of a round of requests (plans.ts). `indexes` refers to `Round.pieces`. */
 interface Part {
   readonly shard: GroupId;
   readonly indexes: number[];
@@ -152,8 +153,9 @@ export class TransactionDriver {
       const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
       new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
     };
-    // With two shards, there is no need to queue behind this node's other transactions (latches.ts). There is only one
-    // `prepare`, and it waits for locks instead of being rejected.
+    // With two shards, there is no need to queue behind this node's other transactions (latches.ts). The home gets its
+    // requests with `decide`, so only the other shard needs a `prepare`. That `prepare` waits for locks instead of
+    // being rejected.
     if (attempt.isRead || attempt.tags.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);

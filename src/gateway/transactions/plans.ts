@@ -75,8 +75,8 @@ export interface Round extends Division {
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
 /**
- * The maximum number of keys in a request that needs guests (see `Guest`). Each key is read by a separate call, and the
- * driver can't pause while it builds those calls.
+ * The maximum number of keys in a request that needs guests, which are temporary copies of keys from other shards. Each
+ * key is read by a separate call, and `TransactionDriver` can't pause while those calls are built.
  */
 const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
@@ -103,8 +103,8 @@ function answer(result: Uint8Array): Round {
 }
 
 /**
- * Returns the request's first round. If it has one piece and no `join`, the request needs no transaction, because its
- * keys are in one shard. For `otherKeys`, see `Indivisible`.
+ * Returns the request's first round. If the round has one piece and no `join`, the request needs no transaction,
+ * because its keys are in one shard. For `otherKeys`, see `Indivisible`.
  */
 export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
   const parsed = parse(request);
@@ -184,7 +184,7 @@ function isTimeout(arg: Uint8Array): boolean {
   return /^\d{1,9}(\.\d*)?$/.test(wordOf(arg));
 }
 
-/** Whether a result of TYPE allows a write of this type. */
+/** Whether the result of a TYPE command shows that the key has this type or doesn't exist. */
 function isTypeOrNone(result: Uint8Array, type: string): boolean {
   return (
     equalBytes(result, NO_TYPE) ||
@@ -347,8 +347,8 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
     const shard = map.shardIdOfSlot(slot);
     bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
   }
-  // On a tie, pick the lowest shard. The highest shard is the transaction's home, which records the outcome. If the
-  // request runs elsewhere, the home's writes can be sent together with the decision.
+  // On a tie, pick the shard with the lowest ID. The shard with the highest ID records the transaction's commit. If the
+  // request runs in a different shard, the recording shard can get its writes and the commit in one step.
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 

@@ -18,7 +18,7 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import { PendingCounts } from '../pending-commands.js';
 import { FINISH_MS, type SubmitStep, type TransactionDriver } from './driver.js';
 
-/** How long a leader waits for a transaction's driver before it steps in. */
+/** How long a leader waits for the node that runs a transaction (driver.ts) before resolving the transaction itself. */
 export const RESOLVE_AFTER_MS = 1500;
 const POLL_MS = 100;
 /** A prepared part that reaches this age wasn't resolved on the first try, and is reported as stuck. */
@@ -90,7 +90,8 @@ export class TransactionResolver {
   ): void {
     const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
       const known = former.get(key);
-      // A new round shows that the driver is alive, so the timeout restarts.
+      // Each round of `prepare` requests replaces the part. That shows that the driver is alive, so the timeout
+      // restarts.
       const watched = known?.part === part ? known : { shard, sinceMs: nowMs, part, isAsking: false };
       this.watched.set(key, watched);
       return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;

@@ -67,7 +67,10 @@ export class Tickets implements BusListener {
     deps.directory.onChange(() => this.followLeaders());
   }
 
-  /** Parks or renews the ticket. `conditions` are the encoded arguments of the `readiness` read. */
+  /**
+   * Parks or renews the ticket. `conditions` says what the client waits for, encoded as the arguments of the internal
+   * `readiness` command (kv/commands/waiting.ts).
+   */
   park(ticket: Ticket, conditions: Uint8Array): void {
     const { w } = this;
     const { shard } = ticket;

@@ -1,12 +1,13 @@
 /**
- * Holds blocked clients' tickets for the shards that this node leads, and wakes the clients in order
- * (docs/decisions/0107-blocking-commands.md). Nothing here is replicated. A wake-up is only a hint, after which the
- * client's node sends an ordinary command.
+ * Queues the clients that are blocked (as in BLPOP) on the shards that this node leads, and wakes them in order
+ * (docs/decisions/0107-blocking-commands.md). Each client is represented by a ticket, whose rank determines its place
+ * in the order. Nothing here is replicated. A wake-up is only a hint, after which the client's node sends an ordinary
+ * command.
  *
  * A line holds the tickets that wait for the same condition on one key. It is checked against the applied state
  * whenever its key or its tickets change, so a wake-up can't be lost to a race. A woken ticket leaves all of its lines,
- * and claims the elements that its client will take. They aren't offered to other tickets until the ticket's node
- * reports back or the claim expires.
+ * and claims the elements that its client will take. Those elements aren't offered to other tickets until the claim
+ * ends. It ends when the client's node withdraws or resubmits the ticket, or after `CLAIM_MS`.
  */
 import {
   ANY_STALENESS_MS,
@@ -41,7 +42,7 @@ import { TICKET_RENEWAL_MS, TicketUpdate, type TicketBus } from './ticket-messag
 export const CLAIM_MS = 100;
 /** A ticket that isn't renewed is dropped after this time. */
 const TICKET_LIFETIME_MS = 3 * TICKET_RENEWAL_MS;
-/** The memory limit for all tickets, and a ticket's overhead per key in addition to its arguments. */
+/** The memory limit for all tickets. A ticket uses memory for its arguments, plus `KEY_OVERHEAD_BYTES` per key. */
 export const TICKETS_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
 const INBOX_BYTES_MAX = 16 * 1024 * 1024;
@@ -51,12 +52,15 @@ const MESSAGE_OVERHEAD_BYTES = 128;
  * milliseconds.
  */
 const TURN_BYTES_MAX = 1024 * 1024;
-/** Keeps ranks within the safe integers, whatever a clock or another node reports. */
+/** Keeps ticket ranks below `Number.MAX_SAFE_INTEGER`, whatever a clock or another node reports. */
 const RANK_MAX = 2 ** 53 - 2;
 /** Limits on one shard's work in one event loop turn. */
 const FEED_BYTES_MAX = 256 * 1024;
 const CHECKS_MAX = 256;
-/** The checks read the applied state at any staleness, so they send no messages and don't wake a quiesced group. */
+/**
+ * The read flags for checking a line. Any staleness is allowed, so a check just reads this replica's applied state. It
+ * sends no messages, and doesn't wake a quiesced (idle) group.
+ */
 const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
 
 export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
@@ -126,8 +130,8 @@ export class WaitQueues implements BusListener {
   }
 
   /**
-   * After a leader change all tickets arrive at once, so messages are queued in an inbox. If it is full, the message is
-   * dropped.
+   * Queues the message in an inbox, or drops it if the inbox is full. The inbox spreads out the work after a leader
+   * change, when the nodes resend all their tickets at once.
    */
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const size = MESSAGE_OVERHEAD_BYTES + end - start;

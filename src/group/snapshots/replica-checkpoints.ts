@@ -137,9 +137,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * Writes a checkpoint of the applied state, unless one is already in progress. A suspect or halted replica never
-   * writes a checkpoint, because its state may be wrong and the next startup would trust the file. With `isRoutine`,
-   * writing is throttled until something has to wait for the checkpoint.
+   * Writes a checkpoint of the applied state, unless one is already in progress. A replica never writes a checkpoint if
+   * it is suspect (it may have lost or corrupted data) or has halted (stopped applying entries). Its state may be
+   * wrong, and the next startup would trust the file. With `isRoutine`, writing is throttled until something has to
+   * wait for the checkpoint.
    */
   start(isRoutine = false): void {
     this.isRoutine = isRoutine && (this.isRoutine || !this.writing);
@@ -289,7 +290,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /** Registers a received snapshot whose file is on disk and verified. The core decides whether to install it. */
   onReceived(meta: CheckpointMeta, pointer: CheckpointPointer): void {
-    // Keep several files, because the core may reject a former leader's snapshot and install one with a lower index.
+    // Keep several files. The core may reject this snapshot if it is from a former leader, and install one that arrived
+    // earlier, even one with a lower index.
     this.received = [...this.received.slice(1 - RECEIVED_MAX), { meta, pointer }];
   }
 
@@ -351,8 +353,8 @@ const REPLAY_MS_MAX = 1000;
 const WRITE_MS = 15;
 const WRITE_BYTES_PER_MS = 20_000;
 /**
- * The replay speed for small commands, which are the slowest per byte. Estimates assume that a replay is at least this
- * fast. If entries were applied more slowly, the cause was a delay that a replay wouldn't repeat.
+ * The replay speed for small commands, which are the slowest per byte. If entries were applied even more slowly, `gain`
+ * assumes a one-time delay, and estimates the replay time from this speed instead.
  */
 const REPLAY_BYTES_PER_MS = 10_000;
 
@@ -426,9 +428,9 @@ export class CheckpointDue {
   }
 
   /**
-   * Whether a checkpoint is worth its cost for a shard with cold items, all of which the checkpoint must include. It is
-   * worth writing once the log is as large as the cold data, or once applying the log has taken as long as writing that
-   * data would.
+   * Whether a checkpoint is worth its cost. A checkpoint must include all of the shard's cold items (those stored on
+   * disk). So it is worth writing only once the log is as large as the cold data, or once applying the log has taken as
+   * long as writing that data would.
    */
   isWorthWriting(coldBytes: number): boolean {
     return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;

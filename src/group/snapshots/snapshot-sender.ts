@@ -27,7 +27,7 @@ const BACKOFF_MS_MAX = 5_000;
 /** A follower that needs a snapshot or is catching up after one. */
 interface Follower {
   readonly id: ReplicaId;
-  /** The core requested a snapshot, but the stream hasn't started yet. */
+  /** The Raft core requested a snapshot, but the stream hasn't started yet. */
   wanted: boolean;
   sender: SnapshotSender | null;
   /** The open file of an interrupted stream. The next attempt resumes with it. */
@@ -450,7 +450,7 @@ export type SendOutcome =
   | 'log_bound';
 
 /**
- * Whether a stream should pause because a node is restarting and the remaining nodes are carrying its load. Only
+ * Whether a stream should pause while a node is restarting. The remaining nodes have extra load during that time. Only
  * streams to learners pause, since learners belong to replica moves, which can wait.
  */
 function yieldsToRestart(host: HostServices, replica: ReplicaContext, to: ReplicaId): boolean {

@@ -6,8 +6,8 @@
  *                             +-- replicate (one per follower, until it acknowledges)
  *   a read:           read index -- read
  *
- * This class only observes. A command keeps its sink and token, so it takes the same path as an untraced command. No
- * instance exists if tracing is disabled.
+ * This class only observes. It doesn't intercept results, so a traced command takes the same path as an untraced
+ * command. No instance exists if tracing is disabled.
  */
 import type { LogIndex, MonoMs, NodeId, Term } from '../../base/index.js';
 import type { Clock, Span } from '../../ports/index.js';

@@ -110,7 +110,7 @@ export class RuleMaintenance implements CommandSink {
     const { memory } = replica.machine;
     this.promote();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
-    // Choose no items while an entry is paused. Its writes may still be rolled back, and their item versions reused.
+    // Choose no items while an entry is partly applied. Its writes may be rolled back, and their versions reused.
     if (replica.machine.isPaused === true) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
@@ -152,9 +152,10 @@ export class RuleMaintenance implements CommandSink {
 }
 
 /**
- * How long a session may be silent before its unsettled pops are undone, so that the popped elements can be delivered
- * again. A pop is unsettled until the client's node confirms that it delivered the reply. A node with unsettled pops
- * reports several times in this period, so a node that doesn't report is down or partitioned.
+ * How long a node may be silent before its session's unsettled pops are undone, so that the popped elements can be
+ * delivered again. A pop is unsettled until the client's node confirms that it delivered the reply. A node with
+ * unsettled pops reports to the shard several times in this period, so a node that doesn't report is down or
+ * partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 

@@ -12,11 +12,12 @@
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
- * - A long-running entry is paused. Its writes count both as applied and as in flight, and may be rolled back, so they
- *   must not cause evictions or rejections.
+ * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
+ *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
  * - A checkpoint is being written and is keeping overwritten items in memory.
- * - The shard's budget may be about to grow, because the shard has placed keys or a slot hand-over has temporarily
- *   reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS` and happens once per budget version.
+ * - The shard's budget may be about to grow. Either a placement rule keeps all keys of a prefix or database in this
+ *   shard, or a transfer of slots between shards (a hand-over) has temporarily reduced the budgets. This wait lasts up
+ *   to `BUDGET_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
@@ -331,7 +332,7 @@ export class WriteAdmission implements CommandSink {
       this.waiting.shift();
       this.waitingBytes -= ENTRY_HEADER_BYTES;
     }
-    // A batch without commands is a time entry, which must still be proposed.
+    // A batch without commands must still be proposed, because its timestamp advances the log time.
     if (count === 0 && this.victims.length === 0 && batch.count > 0) return null;
     const taken =
       refused === null && first === 0 && isDone
@@ -387,7 +388,7 @@ export class WriteAdmission implements CommandSink {
   /**
    * Whether a write may run although memory is full, because it goes straight to disk or replaces a value that is at
    * least as large. The write still reserves its full size, because an in-flight delete may remove the old value first.
-   * The memory that the delete frees must not go to another write.
+   * This write then needs the memory that the delete freed, so that memory must not go to another write.
    */
   private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
@@ -584,8 +585,9 @@ class MemoryReservations {
 
   /**
    * Whether to admit an overwrite that wouldn't grow the applied state. An in-flight rename, script or eviction may
-   * remove the old value first, without leaving its memory free. The write would then add its full size. While such a
-   * command is in flight, overwrites may therefore exceed the budget only by `OVERWRITE_SHARE`.
+   * remove the old value first, and the write would then add its full size. There may be no room for that: a renamed
+   * value keeps its memory, and evicted memory goes to other writes. While such a command is in flight, overwrites may
+   * therefore exceed the budget only by `OVERWRITE_SHARE`.
    */
   mayOverwrite(bytes: number): boolean {
     if (this.moves === 0 && this.evictionsInFlight === 0) return true;

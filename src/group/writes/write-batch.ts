@@ -32,7 +32,8 @@ export interface MemoryReservation {
   freedBytes: number;
   freedItems: number;
   /**
-   * The number of commands that may remove a value from its key without freeing the value's memory, such as a rename.
+   * The number of commands that may move a value elsewhere, as RENAME does. The value then leaves its key, but still
+   * uses memory.
    */
   moves: number;
 }
@@ -49,7 +50,10 @@ export const ENTRY_COMMANDS_MAX = 256;
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
 
-/** A closed batch: the entry's data, and each command's sink and token. */
+/**
+ * A closed batch: the entry's data, and a sink and a token for each command. The sink receives the command's result,
+ * along with the token, which identifies the command.
+ */
 export interface WriteBatch {
   readonly data: Uint8Array;
   readonly count: number;
@@ -64,7 +68,10 @@ export interface WriteBatch {
    * How many of the commands are reads. They go through the log because their connection has earlier writes pending.
    */
   readonly reads: number;
-  /** The positions of the commands that may overtake waiting commands, in ascending order. Null if there are none. */
+  /**
+   * The positions of the urgent commands, in ascending order, or null if there are none. They may overtake commands
+   * that are waiting for memory (see write-admission.ts).
+   */
   readonly urgent: readonly number[] | null;
   /**
    * The memory that admission control reserved for the batch. Null before admission, and if the shard has no budget.
@@ -145,7 +152,7 @@ export class WriteBatchBuilder {
 
 /**
  * Returns a new batch with the commands at positions [first, last), except those in `skipped` (in ascending order).
- * `at` is the data offset of `first`. The new batch keeps the timestamp and has no urgent commands.
+ * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp and has no urgent commands.
  */
 export function pickBatch(
   batch: WriteBatch,

@@ -28,7 +28,10 @@ import {
 
 /** New writes are rejected if the commit index is more than this far ahead of the applied index, as in etcd. */
 const APPLY_BACKLOG_MAX = 5000;
-/** New writes are also rejected if long-running requests have delayed applying by this much. */
+/**
+ * New writes are also rejected if a long-running request is being applied and the oldest proposal has waited longer
+ * than this.
+ */
 const APPLY_LAG_MS_MAX = 3000;
 /**
  * The maximum number of batches that a leader holds back. That is 4 MiB or 4,096 commands, or more bytes if individual
@@ -42,14 +45,16 @@ export const HELD_BATCHES_MAX = 16;
 export const HOLD_MS_MAX = 500;
 
 /**
- * Once a turn has proposed this many bytes, the remaining batches wait for the next log write, so that one turn doesn't
- * copy several large values.
+ * Once a turn of the host's loop has proposed this many bytes, the remaining batches wait for the next log write, so
+ * that one turn doesn't copy several large values.
  */
 const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
- * Commands that were submitted to a replica but aren't in the log yet: batched writes, and reads that are waiting for a
- * time entry (group/reads.ts). None of them has been appended, so a rejected command definitely had no effect.
+ * Commands that were submitted to a replica but aren't in the log yet: batched writes and time reads. Nothing in this
+ * queue has been appended, so a rejected command definitely had no effect. A time read is a read that found an item
+ * that has expired by the clock, but not yet by the log's timestamps. The read waits for a new entry to advance the
+ * log's time (group/reads.ts).
  *
  * A leader holds commands back during a leadership transfer, and until its first entry is committed. Rejecting them
  * would send clients looking for a leader that no node knows yet. The commands are proposed if the transfer fails or
@@ -125,7 +130,7 @@ export class WriteQueue {
     return false;
   }
 
-  /** Whether a time read from a batch up to this id (`ReadQueue.barrier`) is queued. */
+  /** Whether any queued batch of time reads has an id of at most `barrier` (see `ReadQueue.barrier`). */
   hasTimeReadUpTo(barrier: number): boolean {
     return this.timeReads.some((batch) => batch.id <= barrier);
   }
@@ -184,7 +189,7 @@ export class WriteQueue {
 
   /**
    * Takes the batches to propose in this turn. If time reads are waiting, it takes all batches regardless of their
-   * size, because only the last batch is sure to have a timestamp later than the reads.
+   * size. Those reads need an entry with a later timestamp, and only the last batch is sure to have one.
    */
   private takeSealed(): WriteBatch[] {
     const { sealed } = this;
@@ -257,7 +262,10 @@ interface Proposal {
   readonly term: Term;
   readonly batch: WriteBatch;
   readonly proposedAtMs: number;
-  /** How many of the batch's commands have been answered. A paused entry may have answered only some. */
+  /**
+   * How many of the batch's commands have been answered. A long-running entry can pause with only some of its commands
+   * answered.
+   */
   answered: number;
 }
 

@@ -19,8 +19,8 @@ export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
 export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
 
 /**
- * Bit flags for how a command uses a key. With `none`, the command reads only the key's metadata. Any key pattern that
- * matches the key allows that.
+ * Bit flags for how a command uses a key. With `none`, the command reads only the key's metadata. Any key rule that
+ * matches the key allows such a command, even a read-only or write-only rule.
  */
 export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
 

@@ -1,6 +1,8 @@
 /**
  * One database's cold items, which are stored on disk instead of in memory. They keep their versions and expiry times,
  * and contribute to the state hash as they did in memory. Every call is synchronous and may read from disk.
+ *
+ * On disk, one record holds all items whose keys have the same hash (cold-records.ts).
  */
 import { equalBytes } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
@@ -19,8 +21,8 @@ const TURN_RECORDS = 256;
 const NO_HASH = -1;
 
 /**
- * The order of the items within a record. Items from different shards may have the same version, and their order must
- * not depend on which item a replica stored first.
+ * The order of the items within a record. Two items may have the same version if one was moved here from another shard.
+ * Even then, their order must not depend on which item a replica stored first.
  */
 function inRecordOrder(a: Item, b: Item): number {
   return (
@@ -48,10 +50,9 @@ export class ColdItems {
   /** Caches the last record read, because a command may look up its key several times. */
   private lastHash = NO_HASH;
   private lastItems = NO_ITEMS;
-  /**
-   * The hashes that `sweep` visits next, in descending order, and the cursor with which a `sweep` call may reuse them.
-   */
+  /** The hashes that `sweep` visits next, in descending order. */
   private sweepHashes: number[] = [];
+  /** `sweep` reuses `sweepHashes` only if it is called with this cursor. */
   private sweepCursor = NO_HASH;
   /** The hash at which `dueInTurn` continues. */
   private turnHash = 0;
@@ -64,7 +65,7 @@ export class ColdItems {
     return this.records.filter.memoryBytes;
   }
 
-  /** Whether any frozen view of these items is being read. */
+  /** Whether any frozen (point-in-time) view of these items is being read. */
   get isFrozen(): boolean {
     return this.views.size > 0;
   }
@@ -86,7 +87,7 @@ export class ColdItems {
     return this.records.loadValue(item);
   }
 
-  /** The item with this key and its hash; null if there is none. */
+  /** The item with the key `bytes[start, end)`, or null if there is none. `hash` is the key's hash. */
   find(hash: number, bytes: Uint8Array, start: number, end: number, needsValue = true): Item | null {
     for (const item of this.withHash(hash)) {
       if (equalBytes(bytes, item.keyBytes, start, end, item.keyStart, item.keyEnd))

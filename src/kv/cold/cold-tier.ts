@@ -1,10 +1,11 @@
 /**
- * The cold tier data that all of a shard's tables share: the store, and a record of recently used cold keys. None of it
- * is part of the replicated state (docs/decisions/0059-cold-tier.md).
+ * The cold tier keeps rarely used (cold) keys on disk instead of in memory. This module has what all of a shard's key
+ * tables share: the disk store, and a record of recently used cold keys. Neither is part of the replicated state
+ * (docs/decisions/0059-cold-tier.md).
  *
  * A cold key becomes a candidate for promotion to memory when it is used twice within about a thousand cold key
- * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Promoting it
- * and demoting another key would cost as much as ten reads, summed over all replicas.
+ * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Every replica
+ * would have to promote it and demote another key, and that work adds up to the cost of ten reads.
  */
 import type { Counter } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';

@@ -10,9 +10,9 @@
  *   full page is split.
  * - The filter can list its hashes in order, which scans need.
  *
- * With each hash, the filter stores the record's stamp (see cold-records.ts) and the second in which the record's first
- * item expires. The layout isn't part of the replicated state, so replicas may divide the same hashes into different
- * pages.
+ * A record holds all items with the same hash. With each hash, the filter stores the earliest expiry of those items, in
+ * seconds, and the record's stamp, a number that changes with each write (cold-records.ts). The layout isn't part of
+ * the replicated state, so replicas may divide the same hashes into different pages.
  */
 
 /** The exclusive upper bound for hashes. */
@@ -166,7 +166,7 @@ export class CuckooFilter {
     if (!this.merge(index)) this.merge(index - 1);
   }
 
-  /** The first hash after the page that covers this hash. */
+  /** Finds the page that covers `hash`, and returns the exclusive end of that page's range. */
   pageEnd(hash: number): number {
     return this.pages[this.indexOf(hash) + 1]?.firstHash ?? END_OF_HASHES;
   }

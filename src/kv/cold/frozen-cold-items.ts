@@ -1,7 +1,8 @@
 /**
- * A point-in-time view of cold items, for a checkpoint or a verification. It iterates over the hashes in order. Before
- * a record that the view hasn't reached yet changes, the record is copied to the view's own `ColdSpace`. A view that is
- * read slowly therefore uses disk space, but almost no memory.
+ * A point-in-time view of the cold (on-disk) items, for a checkpoint or a verification. The items are stored in
+ * records, one per key hash, and the view reads the records in hash order. Before a record that the view hasn't reached
+ * yet changes, the record is copied to the view's own `ColdSpace`. A view that is read slowly therefore uses disk
+ * space, but almost no memory.
  */
 import type { ColdStore } from '../../ports/index.js';
 import type { Item } from '../table/item.js';
@@ -13,7 +14,10 @@ export class FrozenColdItems implements FrozenItems {
   readonly garbageShare = 0;
   isCutOff = false;
   private isOver = false;
-  /** The original contents of the records that have changed. An empty record means that the record didn't exist. */
+  /**
+   * The original contents of the records that have changed. An empty one means that the hash had no items when the view
+   * was created.
+   */
   private saved: ColdRecords | null = null;
   /** The records of all hashes below this value have been read. */
   private cursor = 0;

@@ -14,7 +14,7 @@ import { END_OF_HASHES } from './cuckoo-filter.js';
 
 export class TieredTable implements Table {
   cold: ColdItems;
-  /** Sets of cold items that `clear` has replaced, but that frozen views are still reading. */
+  /** Sets of cold items that `clear` has replaced, but that are still being read through a frozen view. */
   private cleared: ColdItems[] = [];
   private readonly hotItem = new Item();
 
@@ -198,7 +198,7 @@ export class TieredTable implements Table {
     return this.hot.sweep(cursor, into, visit);
   }
 
-  /** A view of only the items in memory. `cold` provides a separate view. */
+  /** A point-in-time view of the items in memory. The items on disk have a separate view, which `cold` provides. */
   freeze(): FrozenItems {
     return this.hot.freeze();
   }

@@ -77,7 +77,10 @@ function isInBits(args: Arguments, at: number): boolean {
 /** The range last computed by `chargeRange`, as inclusive bit offsets. Empty if `from` is greater than `to`. */
 const range = { from: 0, to: 0 };
 
-/** Clamps a range to the value that was found, and charges for reading it. Returns false if the range is empty. */
+/**
+ * Clamps a range to the value that was found, and charges the request's work budget for reading the range. Returns
+ * false if the range is empty.
+ */
 function chargeRange(
   c: CommandContext,
   first: number | bigint,
@@ -192,8 +195,8 @@ function* runBitop(c: CommandContext): Pausable<void> {
   const value = c.scratch(length);
   c.state.work.spend(0, length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
-    // `source` must stay valid during a pause. Only a large value has several pieces, and such a value has its own
-    // buffer, which does stay valid.
+    // `source` must stay valid during a pause. It is read after a pause only if it has several pieces. A value that
+    // large has its own buffer, which stays valid.
     const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
     const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
     let at = 0;

@@ -58,8 +58,8 @@ export const RANDOM = ['nondeterministic_output'];
 const RECORD_HEAD_BYTES = 13;
 
 /**
- * Returns the `growth` function for a command that adds elements. The elements start at argument `firstAt`, and each
- * takes `step` arguments.
+ * Returns the `growth` function for a command that adds elements. That function declares how much memory the command
+ * may add. The elements start at argument `firstAt`, and each takes `step` arguments.
  */
 export function addsElements(
   { trees }: ValueType,
@@ -224,8 +224,8 @@ export function* openFirst<C extends Collection>(
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
  * The gRPC and HTTP APIs can't put popped elements back if the reply can't be delivered. So a pop's reply must fit into
- * a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per element. The first element is
- * exempt, because an oversized element would otherwise block its queue.
+ * a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per element. A reply with only one
+ * element is exempt. Otherwise, an oversized element could never be popped and would block its queue.
  */
 const POP_BYTES_MAX = 15 * 1024 * 1024;
 const FRAMING_BYTES = 8;
@@ -336,7 +336,7 @@ export function* runRandomMembers<M extends Members>(
 
 const CURSOR_DIGITS_MAX = 20;
 const END_OF_CURSORS = 2 ** 32;
-/** Once a page has this many bytes, it ends before the next member with a different hash. */
+/** A page ends once it exceeds this size. Members with the same hash stay on one page, because the cursor is a hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 
 /**

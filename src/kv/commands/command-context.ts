@@ -2,8 +2,8 @@
  * The context in which a command runs: its arguments, the shard's state, and a buffer for its result.
  *
  * A shard has two contexts, one for reads and one for writes, and reuses them for all commands. The write context has
- * no `local`, and `state` exposes only replicated data. So nothing that changes the shard or is stored in a session can
- * depend on the replica.
+ * no access to state that differs between replicas: its `local` is null, and `state` exposes only replicated data. So
+ * nothing that changes the shard or is stored in a session can depend on the replica.
  *
  * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
@@ -42,8 +42,8 @@ const FREE_COLLECTIONS = 4;
 /** Approximate memory of an open collection, not counting its packed bytes. */
 const COLLECTION_BYTES = 1024;
 /**
- * When a packed collection is converted to trees, it may exceed the shard's memory limit by this much. That gives a
- * small shard time to evict other keys.
+ * A small collection is packed into one value, and is converted to trees when it grows. That conversion may exceed the
+ * shard's memory limit by this much. That gives a small shard time to evict other keys.
  */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
@@ -71,8 +71,8 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `hint` names the key, for the error message. It is null if a hand-over blocks the command, in which case the whole
-   * request fails and can be retried.
+   * `hint` names the key, for the error message. It is null if the command is blocked by a hand-over (a transfer of
+   * keys between shards). The whole request then fails and can be retried.
    */
   constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
@@ -151,8 +151,8 @@ export class CommandContext implements CollectionHost {
   /** See `setIgnoresLimits`. */
   ignoresLimits = false;
   /**
-   * Number of changes to the shard since its part of a cross-shard transaction first ran. `seed` subtracts them, so
-   * that the part gets the same random numbers when it runs again.
+   * A shard runs its part of a cross-shard transaction twice: to prepare it, and after the commit. This is the number
+   * of changes to the shard in between. `seed` subtracts it, so that both runs get the same random numbers.
    */
   versionsSinceSeed = 0;
   /** Frees the resources of a paused request that is abandoned. */
@@ -253,9 +253,9 @@ export class CommandContext implements CollectionHost {
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
-    // If a hand-over has sealed the key, the request is normally retried. But the committed part of a cross-shard
-    // transaction (`ignoresLimits`) can't be retried. It gets the same error as in its first run, when this key simply
-    // belonged to another shard.
+    // A key is sealed while it is being handed over to another shard. A request for it is normally retried. But the
+    // committed part of a cross-shard transaction (`ignoresLimits`) can't be retried. It gets the same error as when it
+    // was prepared, at which time this key simply belonged to another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
@@ -439,7 +439,8 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Stores a collection from `open` under a new version, or deletes its key if it is empty. Does nothing if it is unchanged.
-   * @throws PREFIX_FULL, OUT_OF_MEMORY if it has grown. The stored collection is then unchanged.
+   * @throws PREFIX_FULL, OUT_OF_MEMORY if the collection has grown and doesn't fit. The stored collection is then
+   * unchanged.
    */
   save(collection: Collection, event: EventName): void {
     if (!collection.isChanged) return;
@@ -517,8 +518,8 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Looks up the collection's key again if needed, and returns whether the key exists. The lookup isn't charged,
-   * because whether it is needed depends on where the command paused.
+   * Looks up the collection's key again if needed, and returns whether the key exists. The lookup isn't charged to the
+   * work budget. Whether it is needed depends on where the command paused, and charges must be equal on all replicas.
    */
   private lookUpAgain(collection: Collection): boolean {
     if (this.lookedUp === collection) return collection.exists;

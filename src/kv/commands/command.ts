@@ -82,9 +82,9 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly movesValues?: true;
   /**
-   * Set if the reply may be the only copy of the data that the command removed. Such a command runs only if its session
-   * can keep the whole reply. Defaults to true if the first key has the flags `access` and `delete`, or if `putBack` is
-   * set.
+   * Set if the reply may be the only copy of the data that the command removed. A session stores replies so that a
+   * retry gets the same one, and such a command runs only if its session has room for the whole reply. Defaults to true
+   * if the first key has the flags `access` and `delete`, or if `putBack` is set.
    */
   readonly isTaking?: true;
   /**
@@ -94,19 +94,21 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
   /**
-   * For a blocking command: returns what the Redis client's node waits for before it sends the command, or null if the
-   * command never blocks with these arguments. LMPOP and ZMPOP don't block, but also define it, because their keys may
-   * be in several shards. While no key is ready, `run` must return nil or a null array, and change nothing.
+   * For a blocking command: returns what the command waits for, or null if it never blocks with these arguments. The
+   * node that the client is connected to does the waiting, and then sends the command to the shard. LMPOP and ZMPOP
+   * don't block, but define `waitOf` so that the same code can run them when their keys are in several shards. While no
+   * key is ready, `run` must return nil or a null array, and change nothing.
    * @throws ArgumentError
    */
   readonly waitOf?: (args: Arguments) => Wait | null;
   /** If true, `quorate explain` shows who sent the command. Defaults to true if the first key has the flag `delete`. */
   readonly isDeleting?: boolean;
   /**
-   * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have been
-   * checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's methods throw,
-   * but only before its first change. Long work returns a generator that yields whenever `c.shouldPause()`.
-   * Neither its charges nor whether it returns a generator may depend on where it pauses.
+   * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have
+   * been checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's
+   * methods throw, but only before its first change. Long work returns a generator that yields whenever
+   * `c.shouldPause()`. Where it pauses must not affect how many steps it charges to the work budget, or whether it
+   * returns a generator.
    */
   readonly run: (c: CommandContext) => RemainingWork;
 }
@@ -280,14 +282,14 @@ const OTHER_ARGUMENTS_MAX = 1024;
  */
 export const NAMES_MAX = 128 * 1024;
 const NAMES_BYTES_MAX = 4 * 1024 * 1024;
-/** The total size limit for the commands that `LOOKUP_ARGUMENTS_MAX` applies to. */
+/** Replaces `NAMES_BYTES_MAX` for the commands that `LOOKUP_ARGUMENTS_MAX` applies to. */
 const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
 /** One row of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
 export class Command implements Action {
   readonly name: string;
-  /** For a subcommand, the two parts of its name. Otherwise both are the name. */
+  /** For `object|freq`, `container` is `object` and `word` is `freq`. For a top-level command, both equal `name`. */
   readonly container: string;
   readonly word: string;
   readonly arity: number;

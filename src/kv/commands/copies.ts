@@ -1,9 +1,9 @@
 /**
  * Internal commands that copy values of any size. They are used by backups, imports and followers (processes that
- * continuously copy keys from another cluster or server). Collections are copied in their portable form
- * (docs/decisions/0108-copies-of-collections.md). A collection of several pieces is built under an expiring staging
- * key, and moves to its real key with the last piece. Each piece is sent with the staging key's version, which the
- * command for the previous piece returned.
+ * continuously copy keys from another cluster or server). Collections are copied in a portable form that is split into
+ * pieces (docs/decisions/0108-copies-of-collections.md). If there are several pieces, the collection is built under a
+ * temporary key that expires, called the staging key. It moves to its real key with the last piece. Each piece is sent
+ * with the staging key's version, which the command for the previous piece returned.
  */
 import {
   bytesOfElement,
@@ -36,7 +36,7 @@ const LOAD_PIECE = { id: 442, isWrite: true };
 /** A staging key that a killed writer leaves behind expires after this time. */
 const STAGING_TTL_MS = 600_000;
 const LoadFlag = { isTtl: 1, ifAbsent: 2 } as const;
-/** Cost of creating an element and each of its strings, on top of what the collection charges. */
+/** The work budget steps for creating an element and each of its strings. Inserting the element costs extra. */
 const ELEMENT_STEPS = 40;
 const STRING_STEPS = 15;
 
@@ -51,7 +51,9 @@ export interface RangeOptions {
   readonly rangeLength: number;
   /** For a collection, the range applies to the piece that starts at this element. */
   readonly elementIndex: number;
-  /** The version to read, if the replica has kept it. 0 means the current version. */
+  /**
+   * The version to read, if an earlier read with `keepsVersion` made the replica keep it. 0 means the current version.
+   */
   readonly keptVersion: number;
   /** Makes the replica keep the current version if there are more pieces to read. */
   readonly keepsVersion: boolean;
@@ -148,8 +150,8 @@ export function encodeLoadPiece(
 }
 
 /**
- * Adds an element to a collection that has no key yet, so that a rejected command leaves nothing behind. Returns false if the
- * element is invalid.
+ * Adds an element to a collection that has no key yet, so that a rejected command leaves nothing behind. Returns false
+ * if the element is invalid.
  * @throws BudgetExceededError
  */
 export function addElement({ work }: CommandContext, collection: Collection, element: Element): boolean {
@@ -208,8 +210,8 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   const collection = yield* withPiece(c, 5, version);
   if (collection === null) return putInt(out, STAGING_LOST);
   const isKept = (flags & LoadFlag.ifAbsent) !== 0 && c.find(1);
-  // Delete the staging key first, or the collection's memory would count twice. So if a prefix limit then rejects the
-  // collection, the staged pieces are gone too.
+  // Delete the staging key first, or the collection's memory would count twice. The drawback is that the staged pieces
+  // are lost if the collection is then rejected by a limit on its key prefix.
   if (version !== 0 && c.find(5)) {
     if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw OUT_OF_MEMORY;
     c.deleteFound();

@@ -3,8 +3,8 @@
  * how the sum is printed depends on the JavaScript engine. Replicas must agree on every digit.
  *
  * The accepted syntax is `[+-]digits[.digits][e[+-]digits]` with at least one digit before the `e`, or a name for
- * infinity (which is never a valid sum). A sum is rounded, half to even, to 17 significant digits and 17 decimal
- * places.
+ * infinity (which is never a valid sum). A sum is rounded, half to even, so that it has at most 17 significant digits
+ * and at most 17 decimal places.
  */
 const ZERO = 0x30;
 const POINT = 0x2e;

@@ -78,8 +78,8 @@ const EXPANDED_BYTES_PER_STEP = 4;
 /** The cost of processing one item that a `ValueLayout` yields, such as a length or a string. */
 const LAYOUT_STEPS = 30;
 /**
- * The maximum size of one element, because storing an element can't pause. The node's value size limit doesn't cover
- * this, since it sees only the compressed payload.
+ * The maximum size of one element. Storing an element can't pause, so a huge one would block the node. The node's value
+ * size limit doesn't prevent that, since it applies to the payload before decompression.
  */
 const ELEMENT_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -213,7 +213,8 @@ function* readElements(
 }
 
 /**
- * Returns a string, or a collection without a key. Any RDB version is accepted, as long as the value's type is known.
+ * Returns a string, or a collection that isn't stored under a key yet. Any RDB version is accepted, as long as the
+ * value's type is known.
  */
 function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
   const { args } = c;

@@ -13,7 +13,7 @@ import { stepsForLookup, type Pausable } from '../work-budget.js';
 import { KEY_TOO_LONG, valueTooLongText } from './command-context.js';
 import { firstKeyAt, lastKeyAt, type Command, type Growth, type KeySpec } from './command.js';
 
-/** Whether the command may need memory for some arguments. */
+/** Whether the command may need more memory, depending on its arguments. */
 export function mayGrow({ isWrite, definition }: Command): boolean {
   return isWrite && definition?.growth !== null;
 }
@@ -72,8 +72,8 @@ export class GrowthEstimate implements Growth {
   bytes = 0;
   items = 0;
   /**
-   * Set if the request may need less than the estimate, and checks the memory itself when it runs, as a script does.
-   * The leader must not reject such a request for lack of memory.
+   * Set for a request, such as a script, that may need less than the estimate and does its own memory check when it
+   * runs. The leader must not reject such a request for lack of memory.
    */
   isEstimate = false;
   /** The argument index of the last key whose growth was declared. */
@@ -302,8 +302,8 @@ export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: n
         if (lengthOf(args, at) > KEY_BYTES_MAX) return KEY_TOO_LONG;
     }
   }
-  // A command that declares no growth isn't checked, because the default growth is the sum of its arguments and not the
-  // size of one value. The protocol parsers already limit the size of each argument.
+  // A command without its own `growth` function isn't checked. The default would add up the sizes of its arguments,
+  // which isn't the size of any one value. The protocol parsers already limit the size of each argument.
   if (!command.definition?.growth) return '';
   valueLimit.bytesMax = valueBytesMax;
   valueLimit.error = '';

@@ -1,6 +1,6 @@
 /**
  * Internal commands that transfer a key's value to another shard within a transaction
- * (docs/decisions/0116-transactions-across-shards.md).
+ * (docs/decisions/0116-transactions-across-shards.md). The key's value and expiry are encoded as an image:
  *
  *   image:  u8 form | u64 wall-clock expiry, or 0 | the string, or (u32 length | piece)… of a collection
  */
@@ -86,7 +86,8 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
     if ((index = nextIndex) === 0) return w.view();
     if (!c.shouldPause()) continue;
     yield;
-    // Look up the key again after the pause. This isn't charged, since replicas pause at different points.
+    // Look up the key again after the pause. The lookup doesn't count toward the request's work limit, because replicas
+    // pause at different points and must all count the same work.
     c.state.find(keyBytes, keyStart, keyEnd, c.nowMs);
     c.state.loadFound();
   }

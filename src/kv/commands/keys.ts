@@ -75,9 +75,10 @@ function rewriteFound({ state }: CommandContext, expiryMs: number): void {
 }
 
 /**
- * The TTL of the item that was found, or -1 if it has no expiry. The TTL is measured from the applied timestamp or the
- * leader's clock, whichever is later, because a shard's timestamp doesn't advance without writes. If the item has
- * already expired by the leader's clock, the lookup has set `ShardState.needsTime`, and this result is discarded.
+ * The TTL of the item that was found, or -1 if it has no expiry. A shard's timestamp advances only with writes, so the
+ * TTL is measured from that timestamp or the leader's clock, whichever is later. If the item has expired by the
+ * leader's clock but not by the timestamp, this result is discarded: the read returns `needs_time` instead (see
+ * `ShardState.find`).
  */
 export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
   const { expiryMs } = state.found;
@@ -303,8 +304,9 @@ function putEncoding(c: CommandContext): void {
 }
 
 /**
- * Each replica counts accesses independently, starting at the shard's first eviction. The counts aren't part of the
- * state, so a transaction or script that may write never sees them.
+ * Each replica counts accesses independently, starting at the shard's first eviction. The counts differ between
+ * replicas, and a write must have the same result on all of them. OBJECT FREQ therefore fails in a transaction or
+ * script that may write.
  */
 function putFrequency({ state, local, out }: CommandContext): void {
   if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);
@@ -313,7 +315,7 @@ function putFrequency({ state, local, out }: CommandContext): void {
 
 const putMemoryUsage = inspect((c) => putInt(c.out, chargeOfItem(c.state.found)));
 
-/** SAMPLES has no effect, since the charge is always exact. */
+/** SAMPLES has no effect, because the bytes that a key counts against the memory limit are known exactly. */
 function runMemoryUsage(c: CommandContext): void {
   const { args } = c;
   for (let at = 3; at < args.count; at += 2) {

@@ -59,7 +59,8 @@ const PAGE_BYTES_MAX = 1024 * 1024;
 /** A page also ends after this many steps of pattern matching, which take a few milliseconds. */
 const PAGE_STEPS_MAX = 1_000_000;
 /**
- * A page is read in parts of this many steps, and can pause between them. This matters for cold keys, which are slow.
+ * A page is read in parts of this many work steps (see kv/work-budget.ts), and the read can pause between parts. This
+ * matters for keys on disk, which are slow to read.
  */
 const PART_STEPS = 200_000;
 /** KEYS fails if the number or the total size of the matching keys exceeds these limits. */
@@ -68,7 +69,7 @@ export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 export const TOO_MANY_KEYS = 'ERR KEYS matched too many keys for one reply; use SCAN';
 /** The search for a random key skips at most this many expired items. */
 const EXPIRED_PASSED_MAX = 10_000;
-/** The search for a random key takes at most this many steps, which matters for cold items. */
+/** The search for a random key takes at most this many work steps. This matters for items on disk. */
 const RANDOM_KEY_STEPS_MAX = 3_000_000;
 
 const ANY_KEY = Uint8Array.of(0x2a); // *
@@ -81,8 +82,8 @@ const KEY_AFTER = { id: 158, isWrite: false };
 const FLUSH_SLOTS = { id: 480, isWrite: true };
 
 /**
- * Restricts a page of keys to a range of slots and hashes. The shard must own the range's first slot. It omits any
- * slots that are beyond its own range.
+ * Restricts a page of keys to a range of slots and hashes. The shard must own the range's first slot. If the range
+ * extends past the shard's last slot, the page covers only the slots that the shard owns.
  */
 export interface PageBounds extends SlotRange {
   /** The page ends at this hash at the latest. */
@@ -292,8 +293,8 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 }
 
 /**
- * SCAN for scripts, which see only their own shard. It uses only the cursor's hash and ignores the other fields, even
- * if the script's keys have moved to another shard since the cursor was returned.
+ * SCAN for scripts, which see only their own shard. It uses only the cursor's hash and ignores the cursor's other
+ * fields. So it doesn't notice if the script's keys have moved to another shard since the cursor was returned.
  */
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);

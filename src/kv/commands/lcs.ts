@@ -13,8 +13,8 @@ import { key, type CommandDefinition } from './command.js';
 /** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
 /**
- * When the product of the two lengths is computed, a shorter value counts as this long. Each byte of the other value
- * has a fixed cost, no matter how short this one is.
+ * Each length is raised to at least this before the two are multiplied. Even if one value is tiny, each byte of the
+ * other takes some time to process.
  */
 const COUNTED_BYTES_MIN = 64;
 /** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */
@@ -129,9 +129,9 @@ function putPlace(out: CommandContext['out'], start: number, end: number): void 
 /**
  * Computes the longest common subsequence of two byte strings, 32 cells at a time (Crochemore, Hyyrö).
  *
- * L(i, j) is its length for the first i bytes of `a` and the first j bytes of `b`. A row has one bit for each j, which
- * is clear where L(i, j) is greater than L(i, j - 1). Each row is computed with one multi-word addition, from the
- * previous row and the positions in `b` of the next byte of `a`.
+ * L(i, j) is its length for the first i bytes of `a` and the first j bytes of `b`. Row i of this table is stored as one
+ * bit per j. The bit is clear where L(i, j) is greater than L(i, j - 1). Each row takes one multi-word addition. Its
+ * inputs are the previous row, and a mask of the positions where `b` has the i-th byte of `a`.
  */
 class CommonSubsequence {
   readonly length: number;

@@ -1,6 +1,7 @@
 /**
- * What COMMAND reports about non-data commands: commands that a node handles locally, and containers of subcommands.
- * They are in the registry because scripts check their arity and permissions. The RESP listener implements them.
+ * What COMMAND reports about non-data commands. These are the commands that a node handles locally, and commands such
+ * as OBJECT that only group subcommands. They are in the registry because scripts check their arity and permissions.
+ * The RESP listener implements them.
  */
 import { KeyUse } from '../acl/index.js';
 import { isWord } from '../encoding/arguments.js';

@@ -1,6 +1,6 @@
 /**
- * A read that counts a shard's keys in a database or under a prefix. The counts determine which shard a new placement
- * gets (docs/decisions/0105-key-placement.md).
+ * A read that counts a shard's keys in a database or under a prefix. A placement keeps all such keys in one shard, and
+ * the counts determine which shard is chosen for a new placement (docs/decisions/0105-key-placement.md).
  */
 import {
   ByteReader,

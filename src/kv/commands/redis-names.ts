@@ -1,7 +1,7 @@
 /**
  * The names of all Redis and Valkey commands. A command that is listed here but missing from the registry is reported
- * as not served yet, rather than as unknown. Scripts see these errors, so changing the names needs a new cluster
- * version.
+ * as not served yet, rather than as unknown. Scripts see these errors, and must get the same results on every replica.
+ * Changing the names therefore needs a new cluster version.
  */
 
 /** The Redis version whose replies Quorate matches. HELLO and INFO report it. */

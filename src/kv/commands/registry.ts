@@ -94,7 +94,7 @@ for (const command of byName.values()) {
   if (command.container !== command.name) commandNamed(command.container).subcommands.push(command);
 }
 
-/** The commands that clients can name, without subcommands. A command's index here is its `row`. */
+/** The commands that clients can send. Subcommands aren't listed. A command's index here is its `row`. */
 export const COMMANDS: readonly Command[] = [...byName.values()].filter(
   ({ name, container, definition }) => name === container && definition?.isInternal !== true,
 );
@@ -206,8 +206,8 @@ export function checkKeys(c: CommandContext, command: Command, args: Arguments):
 }
 
 /**
- * The key specs to check up front. They exclude a target key in another database, where the key may have a different
- * slot. The command checks that key when it looks it up.
+ * The key specs to check up front. If the command writes to another database, as COPY can, the destination key is left
+ * out, because its slot may be different in that database. The command checks that key during its lookup.
  */
 function keysInOwnDatabase({ keys, definition }: Command, args: Arguments): Command['keys'] {
   return (definition?.targetDatabaseOf?.(args) ?? -1) < 0 ? keys : keys.slice(0, 1);
@@ -242,9 +242,9 @@ function* runWithManyKeys(
 }
 
 /**
- * Uses `run` to run one command of a transaction or script, appends its result to `out`, and charges the request for
- * it. The command sees the changes of earlier commands. If it is rejected, its result is the error, and the request
- * continues.
+ * Runs one command of a transaction or script by calling `run`, and appends the result to `out`. The work counts
+ * against the request's work budget. The command sees the changes of earlier commands. If it is rejected, its result is
+ * the error, and the request continues.
  *
  * @param bytes The size of the command.
  * @throws BudgetExceededError The command may have changed something, so the request must be rolled back.
@@ -310,7 +310,8 @@ function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHin
 }
 
 /**
- * Errors that depend on more than a command's keys. In a cross-shard transaction, they abort this shard's whole part.
+ * Errors that depend on the state of the whole shard, not only on a command's keys. In a cross-shard transaction, such
+ * an error aborts all of the transaction's commands in this shard.
  */
 const LIMIT_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
 

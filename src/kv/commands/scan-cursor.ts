@@ -1,7 +1,7 @@
 /**
  * The SCAN cursor. It is valid on every node, and no node keeps state for it
- * (docs/decisions/0112-clients-and-hand-overs.md). Clients parse it as a double, so it has 53 bits. From the highest
- * bit to the lowest:
+ * (docs/decisions/0112-clients-and-hand-overs.md). Clients parse it as a double, so it has 53 bits. These are its
+ * fields (see `ScanCursor`) and their widths in bits, from the highest bit to the lowest:
  *
  *   1 isWidened | 5 changeCount | 14 firstSlot | 14 slots after lastSlot | 19 hash / CURSOR_HASH_STEP
  *
@@ -21,7 +21,7 @@ export interface ScanCursor extends ScanRange {
    * current count, the scan restarts.
    */
   readonly changeCount: number;
-  /** A scan of one node's shards ran into a hand-over, and now covers all shards. */
+  /** True if a scan of one node's shards now covers all shards, because keys moved between shards during the scan. */
   readonly isWidened: boolean;
 }
 

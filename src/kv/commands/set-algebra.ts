@@ -81,8 +81,8 @@ function* combine(
         if (isShared) score = aggregateOf(aggregate, score, scoreIn(other));
         isInResult = isShared === (operation === 'inter');
         if (c.shouldPause()) yield;
-        // Read the member again even if there was no pause, because the step count must not depend on where a replica
-        // pauses.
+        // A pause may invalidate the current member, so read it again. Do so even without a pause, because the work
+        // charged to the command must not depend on where a replica pauses.
         members.read(rank);
       }
       if (isInResult && emit(members, score) === false) return;

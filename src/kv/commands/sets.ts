@@ -108,7 +108,7 @@ function* runSpop(c: CommandContext): Pausable<void> {
       putMember(c, set);
       if (c.shouldPause()) yield;
     }
-    // Each removal changes the ranks, so the members are looked up again from the reply.
+    // Each removal changes the ranks, so read each member back from the reply and find its current rank in the set.
     for (let at = firstAt; at < out.length;) {
       const start = at + BYTES_HEAD_BYTES;
       at = start + readU32(out.buffer, at + 1);

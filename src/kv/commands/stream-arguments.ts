@@ -19,10 +19,10 @@ import { key, type Growth, type KeySpec, type Wait } from './command.js';
 
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
-/** The most memory that is counted for a stream without entries or groups. */
+/** An upper bound on the memory counted for a stream without entries or groups. */
 export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
 
-/** Declares the growth of a command that may create the stream. */
+/** Declares how many bytes a command adds to a stream. If the stream may not exist yet, its own size is included. */
 export function addToStream(growth: Growth, keyAt: number, addedBytes: number): void {
   growth.addElements(keyAt, addedBytes + (growth.valueLengthOf(keyAt) === 0 ? EMPTY_STREAM_BYTES : 0));
 }

@@ -1,8 +1,8 @@
 /**
  * Commands that change consumer groups. XREADGROUP runs here in its non-blocking form, as it does in a transaction.
  *
- * Delivering an entry stores a pending entry, which takes memory. Commands that deliver entries may still exceed the
- * memory limit by `DRAIN_OVERDRAFT_BYTES`, because consumers could otherwise never empty a full stream.
+ * Delivering an entry stores a pending entry, which takes memory. Commands that deliver entries are allowed to exceed
+ * the memory limit by `DRAIN_OVERDRAFT_BYTES`. Otherwise, once memory is full, consumers could never drain the stream.
  */
 import { KeyUse } from '../acl/index.js';
 import {
@@ -497,8 +497,8 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   const consumer = groups.findConsumer(group, nameAt(c.args, 4));
   if (consumer === null) return putInt(c.out, 0);
   const [from, to] = groups.pendingRanks(group, consumer);
-  // A pending entry has two records: one in this range, and one earlier in the tree. Each removal deletes both, so the
-  // range starts one rank lower each time.
+  // A pending entry has two records: one in this range, and one earlier in the tree. Each removal deletes both.
+  // Deleting the earlier record shifts this range down by one position, hence `from - i`.
   for (let i = 0; i < to - from; i++) {
     groups.removePending(group, groups.pendingAt(group, from - i).id);
     if (c.shouldPause()) yield;
@@ -509,8 +509,8 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
 }
 
 /**
- * The most memory that is counted for a group or consumer. A name is stored in up to two records, and escaping may
- * double its length.
+ * The most that a group or consumer with this name can count toward the memory limit. A name is stored in up to two
+ * records, and escaping may double its length.
  */
 function chargeOfName(args: Arguments, at: number): number {
   const length = 2 * lengthOf(args, at) + NAMED_RECORD_BYTES;

@@ -56,7 +56,7 @@ function putFigure(out: ByteWriter, label: string, value: number | null): void {
   else putInt(out, value);
 }
 
-/** An array with one result from `put` for each rank. */
+/** Writes an array with one result from `put` for each rank. A rank is a record's position in the stream's tree. */
 function* putRanks(
   c: CommandContext,
   [from, to]: Ranks,

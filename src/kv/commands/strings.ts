@@ -125,7 +125,7 @@ function digestOfFound(c: CommandContext): string | null {
   return xxh3(valueBytes, valueStart, valueEnd).toString(16).padStart(DIGEST_DIGITS, '0');
 }
 
-/** Looks up the key in argument 1, after checking the argument that `condition` compares with. */
+/** Looks up the key in argument 1. For IFDEQ and IFDNE, first checks that argument `comparedAt` is a valid digest. */
 function findToCompare(c: CommandContext, condition: Option | undefined, comparedAt: number): boolean {
   if ((condition === 'ifdeq' || condition === 'ifdne') && !/^[0-9a-f]{16}$/i.test(textOf(c.args, comparedAt)))
     reject(`ERR a digest must have exactly ${DIGEST_DIGITS} hexadecimal characters`);
@@ -442,7 +442,7 @@ function putCompared({ out }: CommandContext, isEqual: boolean, versionNow: numb
 
 // Definitions.
 
-/** The growth of a command that stores the argument `offset` places after the key. */
+/** Estimates the memory growth of a command that stores a value. The value is `offset` arguments after the key. */
 function storesValue(offset: number): CommandDefinition['growth'] & {} {
   return (growth, args, keyAt) => {
     // If the argument count is wrong, the last key may have no value.

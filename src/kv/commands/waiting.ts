@@ -8,7 +8,7 @@
  * The result is an array with one element for each key:
  *
  *   int     how many elements a waiter could take now
- *   nil     the key has another type, which is an error for a new command, but is ignored by a blocked one
+ *   nil     the key has the wrong type: a command that has just arrived fails, but a blocked one keeps waiting
  *   bytes   for the operand `$`: the stream's last ID, which the waiter uses instead of `$` from now on
  *   error   the reply for a blocked client whose stream or group was deleted
  */

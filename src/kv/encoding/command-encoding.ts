@@ -24,7 +24,8 @@
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
- * Commands that manage a node's session in a shard (requests/pops.ts):
+ * Commands that manage a node's session in a shard (requests/pops.ts). A pop is a request that takes data out of a
+ * shard, such as LPOP. It can be undone until the node settles it, which confirms that the reply was delivered:
  *
  *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
@@ -49,7 +50,7 @@ export const Op = {
   evalRead: 26,
   /** Returns change feed events as bytes. Never written to the log. */
   changes: 27,
-  /** Returns the next keys of a hand-over as bytes. Never written to the log. */
+  /** Returns the next keys of a hand-over (a transfer between shards) as bytes. Never written to the log. */
   readBatch: 28,
   /** See requests/route-status.ts. */
   routeStatus: 29,
@@ -90,7 +91,7 @@ export const Op = {
   finish: 212,
   resolveTransaction: 213,
   forget: 214,
-  /** Returns the version of the current mode. */
+  /** Returns the version of the current read-only mode. */
   setReadOnly: 220,
   /** Returns the number of items removed, not counting those that moved to disk. */
   demote: 230,
@@ -114,7 +115,7 @@ export const Op = {
   putBack: 246,
   /** Returns the number of pops undone. */
   redeliver: 247,
-  /** Records keys that a read has used together. Returns OK. */
+  /** Records keys that a read has used together, because a shard split could break such a read. Returns OK. */
   addLinks: 252,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
@@ -158,7 +159,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   a missing key. Errors are returned unchanged.
  * - `nodeSession`: the session belongs to a node, not to an SDK client. A node settles its pops (requests/pops.ts), and
  *   may use session capacity that clients can't.
- * - `batch`: the transaction is part of an import or a restore, so its keys don't have to stay in one shard.
+ * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
+ *   keys that should stay in one shard (base/linked-keys.ts).
  */
 export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16 } as const;
 const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession | HeaderFlag.batch;
@@ -301,8 +303,8 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 export const SESSION_FIELDS_BYTES = 36;
 
 /**
- * All three fields together identify a session. The session expires `lifetimeMs` after `grantedMs`, measured in the
- * shard's log time.
+ * All three fields together identify a session. The session expires `lifetimeMs` after `grantedMs`, measured by the
+ * timestamps in the shard's log.
  */
 export interface SessionGrant {
   /** A safe integer; never 0. */
@@ -396,15 +398,15 @@ const WATCHED_FIXED_BYTES = 9;
 /** Each nested command is prefixed with its u32 length. */
 export const NESTED_LENGTH_BYTES = 4;
 /**
- * A pseudo-database for passing a writer token in a transaction. The token is sent as the version of the first watched
- * key, which is an empty key in this database. A read-only shard accepts the transaction only if the token is that of
- * its permitted writer (docs/decisions/0057-read-only-cluster.md).
+ * A pseudo-database for passing a writer token in a transaction. The token identifies the one writer, such as an
+ * import, that a read-only shard still accepts (docs/decisions/0057-read-only-cluster.md). It is sent as the version of
+ * the first watched key, which is an empty key in this database.
  */
 export const WRITER_DATABASE = 255;
 
 /**
- * The API listeners reject transactions with more commands, because they would block all other shards on the replicas'
- * nodes.
+ * The API listeners reject a transaction with more commands than this. Applying it would block all other shards on
+ * every node that has a replica of its shard.
  */
 export const TRANSACTION_COMMANDS_MAX = 10_000;
 
@@ -564,8 +566,8 @@ const COORDINATOR_OPS: readonly number[] = [
 ];
 
 /**
- * Whether the coordinator sends this op during a hand-over. These ops never come from clients, so nodes accept them
- * even while a restore blocks client requests.
+ * Whether the coordinator (the meta group's leader) sends this op while it moves keys between shards. These ops never
+ * come from clients, so nodes accept them even while a restore blocks client requests.
  */
 export function isCoordinatorOp(op: number): boolean {
   return COORDINATOR_OPS.includes(op);

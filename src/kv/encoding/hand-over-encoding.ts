@@ -1,6 +1,7 @@
 /**
- * The commands that the coordinator sends to shards during a hand-over, and their results
- * (docs/decisions/0110-hand-over.md).
+ * The commands that the coordinator sends to shards during a hand-over (a transfer of keys between shards), and their
+ * results. See docs/decisions/0110-hand-over.md. Each attempt at a hand-over has its own number, the epoch. Near the
+ * end of the copy, the source shard is sealed: it stops serving the keys that move.
  *
  *   setOwnership:  ownership (base/ownership.ts)
  *                  result: array [int epoch, int isDropping, int unsettledCount, int hasSameKeys] (`OwnershipStatus`)
@@ -18,7 +19,7 @@
  *   tally:    u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
  *   edit:     u8 `Edit` | its operands
- *             or, to insert a short record: u8 length (below `Edit.insert`) | the tree's record
+ *             or, as a short form of `insert`: u8 length (below `Edit.insert`) | the bytes to insert into the tree
  */
 import {
   ByteReader,
@@ -79,7 +80,8 @@ export class Tally {
 /**
  * The totals at the end of a hand-over's copy. In a `readBatch` result, they describe the source shard at the time when
  * it was sealed. In a `receive` command, `lastVersion` and `timestampMs` are lower bounds for the receiving shard's
- * future versions and time, and `tally` counts the keys that this shard hands over to others.
+ * future versions and time, and `tally` counts any keys that the receiving shard itself gives to other shards in the
+ * same hand-over.
  */
 export interface Summary {
   readonly lastVersion: number;
@@ -146,7 +148,9 @@ export interface OwnershipStatus {
   readonly epoch: MapVersion;
   /** Whether the shard still has to drop strays, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
-  /** The number of sessions with unsettled pops, plus the number of unfinished cross-shard transactions. */
+  /**
+   * The number of sessions with pops that may still be undone, plus the number of unfinished cross-shard transactions.
+   */
   readonly unsettledCount: number;
   /** Whether the shard owns the keys that `setOwnership` specified, regardless of that command's epoch. */
   readonly hasSameKeys: boolean;
@@ -185,7 +189,7 @@ export const BATCH_RATIO_MAX = 0xffff;
 export interface Batch {
   readonly token: number;
   readonly state: number;
-  /** The size in bytes and the number of the keys in `records` that are sent for the first time. */
+  /** These two fields count only the keys in `records` that are sent for the first time. */
   readonly copiedBytes: number;
   readonly copiedKeys: number;
   /** The fraction of the shard that the copy has visited, from 0 to 1. */
@@ -228,7 +232,9 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
 }
 
 /**
- * - `dropping`, `full`: nothing was done, and the command may be retried.
+ * - `dropping`: the shard is still dropping strays, or a transaction has locked the whole shard. Nothing was done, and
+ *   the command may be retried.
+ * - `full`: the shard is at its memory limit. Nothing was done, and the command may be retried.
  * - `broken`: this attempt can't succeed.
  * - `linked`: the shard wasn't sealed, because the hand-over would separate linked keys.
  */

@@ -12,11 +12,12 @@
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
  *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
- *     unsettled: the result of a pop that its node has to settle. The gateway removes this tag.
+ *     unsettled: the result of a pop whose delivery the client's node has to confirm. The gateway removes this tag.
  *
- * `error` comes from the state machine: the command was applied and rejected. `failed` comes from the cluster: the
- * command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica runs the
- * script, but each message must be sent only once, so the client's node publishes the messages when it gets the result.
+ * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
+ * cluster: the command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica
+ * runs the script, but each message must be sent only once, so the client's node publishes the messages when it gets
+ * the result.
  */
 import {
   copyBytes,
@@ -93,7 +94,7 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The request exceeded its memory budget. Not applied. */
   tooMuchMemory: 26,
-  /** The request exceeded its work budget, which earlier requests had reduced (kv/work-budget.ts). Not applied. */
+  /** Like `tooMuchWork`, but earlier requests' work had lowered the step budget (kv/work-budget.ts). Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,
@@ -109,7 +110,7 @@ export const KvError = {
   repliesFull: 65,
   /** No write with this sequence number has taken effect, and none ever will. */
   notApplied: 66,
-  /** Returned by the gateway when the request needs a single shard, but a hand-over has split its keys. Not applied. */
+  /** From the gateway: the request needs a single shard, but some of its keys have moved to another. Not applied. */
   severalShards: 80,
   /** A cross-shard transaction has locked one of the request's keys. Not applied. */
   locked: 90,

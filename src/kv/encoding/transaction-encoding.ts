@@ -7,15 +7,18 @@
  *   resolveTransaction:  id                         forget: id…
  *   readPart:            part                       validate: stamp
  *   withGuests, readWithGuests, only inside a part:
- *                        value part of `import-key` calls | u32 count | (u8 database | key)… of the shard's own keys | request
+ *                        u32 length | guests | u32 count | own key… | request
  *
  *   id:     u64 driver | u64 sequence
- *   part:   (u32 length | request)…                 calls, scripts and transactions without flags, up to the end
+ *   part:   (u32 length | request)…                 fills the rest of the enclosing request
  *   stamp:  u64 version | u64 untilMs | u8 isWholeShard | u32 lock…
+ *   guests: a part that consists of `import-key` calls (see `beginWithGuests`)
+ *   own key: u8 database | key
  *
- * A part is the share of the transaction that one shard runs. Its result is an array with the result of each request. A
- * request fails if it returns an error, or if it is a transaction that returns nil because a watched key has changed.
- * The part then has no effect, and its result is just that error or nil.
+ * A part is the share of the transaction that one shard runs. Its requests are calls, scripts or transactions, with no
+ * flags set in their headers. The part's result is an array with the result of each request. A request fails if it
+ * returns an error, or if it is a transaction that returns nil because a watched key has changed. The part then has no
+ * effect, and its result is just that error or nil.
  */
 import {
   readU32,
@@ -62,8 +65,8 @@ export interface PartHead {
   /** `PartFlag`s. */
   readonly flags: number;
   /**
-   * The version of the driver's shard map. If a participant is missing from a map of this version or later, it has been
-   * retired.
+   * The version of the driver's shard map. A participating shard that is missing from a map of this version or later no
+   * longer exists.
    */
   readonly mapVersion: MapVersion;
 }
@@ -106,11 +109,13 @@ export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void
 }
 
 /**
- * Starts a `decide`, which commits the transaction in its home shard. Call `appendCommand` next for each request. If
- * there are no requests, the home shard commits the part that it has prepared.
+ * Starts a `decide`, which commits the transaction in its home shard (the shard that records the outcome). Call
+ * `appendCommand` next for each request. If there are no requests, the home shard commits the part that it has
+ * prepared.
  *
  * Only an array result means that the transaction committed. If the transaction had already been aborted, the result is
- * an int, the home shard's `ShardTransactions.floor`. Otherwise it is the part's result.
+ * an int: the highest sequence that can no longer commit there (`ShardTransactions.floor`). Otherwise the result is the
+ * part's result.
  */
 export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
   beginCommand(w, Op.decide);

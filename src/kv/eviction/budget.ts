@@ -20,7 +20,7 @@ export const NO_BUDGET: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
 
 /**
  * The bytes charged for an item in addition to its key and value. They cover its header, its index entry and its share
- * of garbage.
+ * of the space that overwritten or deleted items occupy until compaction.
  */
 export const ITEM_CHARGE_BYTES = 16;
 
@@ -40,9 +40,9 @@ const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EXCESS_SHARE = 1 / 16;
 
 /**
- * The total charge at which the state machine itself rejects commands that copy values. The leader evicts items before
- * this point, so the budget normally isn't exceeded at all. This limit affects command results, so it must never
- * change.
+ * The total charge at which the state machine itself rejects commands that copy values, whose growth the leader can
+ * only estimate. The leader evicts items before this point, so the budget normally isn't exceeded at all. This limit
+ * affects command results, so it must never change.
  */
 export function chargeLimit({ bytesMax }: Budget): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(SHARD_BYTES_MAX, bytesMax * (1 + EXCESS_SHARE));

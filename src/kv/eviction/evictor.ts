@@ -32,6 +32,8 @@ export interface Evictor {
    * Appends live items to `into`, lowest score first, until their charges sum to at least `chargeMin`, or there are
    * `countMax` of them. Its work is bounded, so it may choose fewer. Returns the sum of the charges. The caller is
    * expected to evict these items: they are not chosen again soon.
+   *
+   * An item's charge is the number of bytes that it counts against the shard's budget.
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
   /**
@@ -56,7 +58,7 @@ const PAGES_MAX = 128;
 const MORE_MAX = 64;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
 const PAGE_ITEMS_MAX = 512;
-/** Items that the last call selected but didn't return are forgotten after this many reads and writes. */
+/** `choose` keeps surplus victims for its next call, but drops them if more than this many reads and writes pass. */
 const STALE_EVENTS = 4096;
 
 /**
@@ -105,8 +107,8 @@ class SamplingEvictor implements Evictor {
    */
   private carry = 0;
   /**
-   * The number of pages that `takeLowest` may still visit in this call. The limit is needed because rules may protect
-   * every item on most pages.
+   * The number of pages that `takeLowest` may still visit in this call. The limit is needed because prefix rules may
+   * protect every item on most pages from eviction.
    */
   private pagesLeft = 0;
 
@@ -240,7 +242,8 @@ class SamplingEvictor implements Evictor {
 
   /**
    * Returns 1 for the newest item, and 1/2 for an item after which the shard has added as many items as it holds.
-   * Adding an item uses two versions: one for the write and one for an eviction.
+   * Age is measured by the shard's version counter. Adding an item to a full shard advances that counter twice: once
+   * for the write and once for an eviction.
    */
   private recencyOf(version: number): number {
     const turnover = 2 * this.source.itemCount;
@@ -364,7 +367,7 @@ export interface SweepSource {
  * Read statistics that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot items. They
  * are sent in frames of 32-bit words. The first word is the number of reads since the last frame. Each further word
  * describes one key. It is the key's hash, with the lowest four bits replaced by the key's hotness (0 to 15). The
- * sketches ignore these bits of a hash.
+ * rankings don't need these bits to identify a key.
  *
  * Half of each frame holds the most recently read keys, so the hottest keys are sent first. The other half cycles
  * through the table, so every key is eventually sent.

@@ -1,6 +1,6 @@
 /**
- * The `lfu` policy, which evicts the least frequently used items. It counts reads, including misses, so an evicted key
- * that is written again keeps its count.
+ * The `lfu` policy, which evicts the least frequently used items. It counts reads, including misses. The counts are
+ * stored separately from the items, so an evicted key that is written again keeps its count.
  *
  * The counts decay over a long or a short window, depending on the workload (`AdaptivePolicy`). With the long window,
  * an item that hasn't been read since it was created scores one point lower, because the first write doesn't show that
@@ -106,14 +106,15 @@ export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1
 export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
 
 /**
- * The maximum number of items in a shadow cache. It gets at most one in four keys (`SHIFT_MIN`), so it may be smaller.
+ * The maximum number of items in a shadow cache. A small shard gets smaller shadow caches, because they sample at most
+ * one in four keys (`SHIFT_MIN`).
  */
 const CAPACITY_MAX = 512;
 const SHIFT_MIN = 2;
 const CAPACITY_MIN = 16;
 /**
- * The shadow caches are compared in rounds. The number of sampled reads in a round is this value times a shadow cache's
- * capacity. After each round, the results of earlier rounds are multiplied by `DECAY`.
+ * The shadow caches are compared in rounds. A round lasts for `ROUND_READS_PER_SLOT` × capacity sampled reads. After
+ * each round, the results of earlier rounds are multiplied by `DECAY`.
  */
 const ROUND_READS_PER_SLOT = 4;
 const DECAY = 0.85;
@@ -327,9 +328,9 @@ const MOVES_MAX = 512;
 const TAG_FACTOR = 0x9e3779b1;
 
 /**
- * Estimates how often keys were used lately, including keys that are not in the shard. It has counters of 0 to 15,
- * each with 12 bits of its key's hash as a tag, in buckets of eight. A bucket has 16 bytes and is chosen by the
- * leading bits of the hash, so the counters for one page of the table are in a few cache lines.
+ * Estimates how often keys were used lately, including keys that are not in the shard. Each counter ranges from 0 to
+ * 15, and has a 12-bit tag that is derived from its key's hash. Eight counters form a 16-byte bucket. A key's bucket is
+ * chosen by the leading bits of the hash, so the counters for one page of the table are in a few cache lines.
  *
  * A key without a counter competes with the lowest counter of its bucket: that counter is decremented with a
  * probability of 1/4, and when it reaches 0 the new key takes its place. So keys that are used once hardly affect this
@@ -482,8 +483,8 @@ export class FrequencySketch {
 }
 
 /**
- * A key's tag, shifted to its place above the count. It is derived from all bits of the hash except the lowest four,
- * which access stats use for the hotness.
+ * A key's tag, shifted to its place above the count. It is derived from all bits of the hash except the lowest four. A
+ * leader overwrites those four with the key's hotness when it sends read statistics to other replicas (evictor.ts).
  */
 function tagOf(hash: number): number {
   const mixed = Math.imul(hash >>> 4, TAG_FACTOR);

@@ -28,8 +28,8 @@ export interface Ranking {
 }
 
 /**
- * A sketch grows when the item count exceeds its size by this factor. It shrinks when the item count is below its size
- * by this factor squared.
+ * A sketch grows when the item count exceeds `size * FIT_FACTOR`, and shrinks when the count falls below
+ * `size / FIT_FACTOR ** 2`.
  */
 const FIT_FACTOR = 1.25;
 

@@ -8,7 +8,7 @@ import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 const TICKS_PER_TURNOVER = 64;
-/** A key's hotness falls by one each time it ages by this many ticks. */
+/** Hotness tells other replicas how recently a key was used. It falls by one per this many ticks without a use. */
 const HOTNESS_TICKS = 4;
 
 export class RecencyRanking implements Ranking {
@@ -45,7 +45,10 @@ export class RecencyRanking implements Ranking {
     this.sketch.tick();
   }
 
-  /** An item of unknown age counts as least recently used. Among such items, the oldest is evicted first. */
+  /**
+   * An item whose last use is unknown counts as least recently used. Among such items, the one that was written longest
+   * ago is evicted first.
+   */
   score(item: Item, recency: number): number {
     const age = this.sketch.age(item.hash);
     return age >= AGE_MAX ? recency : 1 + ((SCORE_LIMIT - 2) * (AGE_MAX - age)) / AGE_MAX;
@@ -175,8 +178,8 @@ export class RecencySketch {
 }
 
 /**
- * A key's tag, shifted to its place above the time. It is derived from all bits of the hash except the lowest four,
- * which access stats use for the hotness.
+ * A key's tag, shifted to its place above the time. It is derived from all bits of the hash except the lowest four. The
+ * leader replaces those four with the key's hotness when it reports reads to other replicas (evictor.ts).
  */
 function tagOf(hash: number): number {
   return (Math.imul(hash >>> 4, TAG_FACTOR) >>> 16) & 0xff00;

@@ -78,8 +78,8 @@ export class SketchBuckets {
   }
 
   /**
-   * Fills some more buckets. Each gets a copy of the old bucket at the same place in the range of hashes. The full
-   * hashes of cells are not known, so after growing some cells exist twice, and after shrinking some are lost.
+   * Fills some more buckets. Each gets a copy of the old bucket at the same place in the range of hashes. Cells can't
+   * be rehashed, because they don't store full hashes. So growing duplicates some cells, and shrinking loses some.
    */
   moveSlice(): void {
     const { next, held, count, nextCount, bucketCells } = this;

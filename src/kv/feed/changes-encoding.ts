@@ -8,9 +8,11 @@
  *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
- * Events include their database only if the watch covers all databases. The epoch in the operands is the watch's epoch.
- * The watch has passed every hand-over whose `attempt` is below that epoch, and no others. The epoch in the result is
- * the shard's epoch.
+ * Events include their database only if the watch covers all databases.
+ *
+ * A hand-over moves keys between shards. An epoch is a version number for key ownership, and a hand-over's `attempt` is
+ * the epoch at which it was attempted. The epoch in the operands says how far the watch has read: past every hand-over
+ * with a lower `attempt`, and no others. The epoch in the result is the shard's current epoch.
  */
 import {
   ByteReader,
@@ -25,8 +27,8 @@ import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
 /**
- * Where the read starts. `newest` and `oldest` are the two ends of the range of events between the last hand-over that
- * the watch has passed and the next hand-over.
+ * Where the read starts. Hand-overs divide the feed into sections. `oldest` and `newest` are the start and the end of
+ * the section that the watch is in.
  */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 
@@ -63,9 +65,9 @@ export function spansAllShards({ prefixes, allDatabases }: ChangesFilter): boole
 }
 
 /**
- * How much of the watch falls on a shard that owns `owned`. For a watch that spans all shards, this is the shard's
- * number of slots. Otherwise it is the number of watched keys in the shard. The shares of all shards add up to a
- * constant.
+ * Measures how much of the watched key space is in a shard that owns `owned`. For a watch that spans all shards, this
+ * is the shard's number of slots. Otherwise it is the number of watched keys in the shard. The shares of all shards add
+ * up to a constant, so a watch can check that it has missed no shard.
  */
 export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
   if (spansAllShards(filter)) return slotCountOf(owned);
@@ -94,7 +96,10 @@ export interface Change {
   readonly value: Uint8Array | null;
 }
 
-/** When the oldest and the newest of a shard's unfinished cross-shard writes were prepared, in log time. */
+/**
+ * When the oldest and the newest of a shard's unfinished cross-shard writes were prepared, according to the timestamps
+ * in the shard's log.
+ */
 export interface PreparedTimes {
   readonly oldestMs: number;
   readonly newestMs: number;

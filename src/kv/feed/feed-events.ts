@@ -32,9 +32,9 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * What a command did to a key, for keyspace notifications. With `ofKind`, which string commands use, the notification's
- * name is derived from the event kind. With `silent`, no notification is sent. A number's tens digit is an index into
- * `EVENT_CLASSES`, which gives the event's class letter in `notify-keyspace-events`.
+ * What a command did to a key, for keyspace notifications. Two values are special. String commands use `ofKind`, which
+ * derives the notification's name from the event kind. `silent` sends no notification. A number's tens digit is an
+ * index into `EVENT_CLASSES`, which gives the event's class letter in `notify-keyspace-events`.
  */
 // oxfmt-ignore
 export const EventName = {

@@ -3,9 +3,9 @@
  * feed isn't part of the replicated state, but it is identical on all replicas as far back as each retains it. See
  * docs/decisions/0014-change-feed.md for the rationale.
  *
- * Invariants: events are numbered up to `version`, without gaps except before a hand-over. A reader gets either all
- * events after its position, in order, or the reason why they aren't available. The term is known for every index from
- * the start of the window (the retained events) to `index`.
+ * Invariants: events are numbered up to `version`, without gaps except before a hand-over (a transfer of keys between
+ * shards). A reader gets either all events after its position, in order, or the reason why they aren't available. The
+ * term is known for every index from the start of the window (the retained events) to `index`.
  */
 import {
   assert,
@@ -21,7 +21,8 @@ import { lockOf } from '../lock-table.js';
 
 /**
  * A position in the feed. The reader has seen all events up to `version`, and all entries before `index`. `term` is the
- * term of the entry at `index`, and is used to detect positions from a lost history.
+ * term of the entry at `index`, and is used to detect positions in a part of the log that the shard has permanently
+ * lost.
  */
 export interface FeedPosition {
   readonly index: LogIndex;
@@ -34,9 +35,9 @@ export const FEED_START: FeedPosition = { index: 0, term: 0, version: 0 };
 
 export type FeedAnswer =
   /**
-   * At least one event was written. `isWhole` means that `next` is at the end of an entry. If the reader fetches the
-   * values for these events, it may get values that later events wrote, up to `newest`. So a reader's copy is
-   * consistent only once the reader has reached `newest`.
+   * At least one event was written. `isWhole` means that `next` is at the end of an entry. Events contain no values. A
+   * reader that fetches the values may get newer ones, from changes up to `newest`. So a reader's copy is consistent
+   * only once the reader has reached `newest`.
    */
   | {
       readonly kind: 'changes';
@@ -321,8 +322,8 @@ export interface FeedLimits {
 }
 
 /**
- * The number of 32-bit words per event. They hold, in order: the hash; the key's position; the name, database, kind and
- * key length; and the entry's index modulo 2^32.
+ * The number of 32-bit words per event. They hold, in order: the key's hash; the key's position in the `keys` ring; the
+ * event's name, database, kind and key length; and the entry's index modulo 2^32.
  */
 const SLOT_WORDS = 4;
 const SLOT_BYTES = 4 * SLOT_WORDS;

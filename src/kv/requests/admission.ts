@@ -32,7 +32,7 @@ export const growth = new GrowthEstimate();
 
 const reader = new ByteReader(EMPTY_BYTES);
 const args = new EncodedArguments();
-/** Whether the last `growthOf` was for a call that stores a single value, and that call's database. */
+/** Whether the request last passed to `growthOf` is one command that stores one value. If so, it uses `database`. */
 let isSingleWrite = false;
 let database = 0;
 
@@ -82,7 +82,8 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
-  // If the part uses keys from other shards (guests) or drains a queue, its memory is checked when it is applied.
+  // A part that uses keys from other shards (guests) or drains a queue checks for free memory itself, when it is
+  // applied. Its growth is therefore only an estimate.
   growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
@@ -123,8 +124,7 @@ function ruleOfWrittenKey(rules: ShardRules): Rule | null {
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
-    // Such a rule may accept more than its remaining capacity, because it evicts or because its scan hasn't counted all
-    // keys yet.
+    // A rule may accept more than its remaining capacity if it evicts, or if its scan hasn't counted all keys yet.
     if (rule.evicts || rule.usage.isScanning) continue;
     growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
   }
@@ -137,7 +137,7 @@ export function limitGrowth(rules: ShardRules): void {
  */
 export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
   if (!rules.hasTier) return false;
-  // Each cold key still takes some memory, and together they may already fill the budget.
+  // Each key on disk still takes some memory, and together they may already fill the budget.
   if (budget.bytesMax > 0 && databases.coldItemCount * COLD_ITEM_CHARGE_BYTES >= budget.bytesMax)
     return false;
   if (rules.withPrefix(EMPTY_BYTES) !== null && rules.list.every(({ hasDiskRoom }) => hasDiskRoom))

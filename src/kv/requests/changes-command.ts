@@ -1,6 +1,7 @@
 /**
  * The `changes` read. It returns the events in the shard's change feed that come after a position and match a watch's
- * filter (changes-encoding.ts). Replicas keep feeds of different lengths, so this command never runs in the log.
+ * filter (changes-encoding.ts). This command never goes through the Raft log, because replicas keep feeds of different
+ * lengths and would compute different results.
  */
 import {
   ByteWriter,
@@ -55,8 +56,8 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   const from = startOf(feed, start, given, epoch, handOvers);
   const next = handOvers.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  // If the watch has already passed this hand-over in other shards, the events before it would arrive out of order, so
-  // report them as gone.
+  // `next` is the next hand-over (transfer between shards) of watched keys. If the watch has already read past it in
+  // other shards, this shard's earlier events would arrive out of order, so report them as gone.
   const { status, position } =
     next !== undefined && next.attempt < epoch
       ? { status: ChangesStatus.gone, position: from }
@@ -79,7 +80,7 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   out.putU32(bodyAt - 4, out.length - bodyAt);
 }
 
-/** Writes when the shard's oldest and newest unfinished cross-shard writes were prepared (`Changes.prepared`). */
+/** Encodes the prepare times of the shard's oldest and newest unfinished cross-shard writes (`Changes.prepared`). */
 function putPreparedTimes(out: ByteWriter, { transactions }: ShardState): void {
   let [oldestMs, newestMs] = [Infinity, 0];
   for (const { part, timeMs } of transactions.prepared.values())
@@ -127,8 +128,9 @@ function startOf(
     return last === undefined ? oldest : feed.after(last.version);
   }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
-  // The oldest retained position may be after `position` even though no key changed in between. If the two have the
-  // same version and term, they are in the same leader's log, and the read can start at the oldest position.
+  // The oldest retained position may be after `position` even though no key changed in between. Equal versions show
+  // that no key changed, and equal terms show that both positions are in the same leader's log. The read can then start
+  // at the oldest position without missing an event.
   const isAsOldest = position.version === oldest.version && position.term === oldest.term;
   return isAsOldest && position.index < oldest.index ? oldest : position;
 }

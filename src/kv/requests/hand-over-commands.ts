@@ -1,9 +1,10 @@
 /**
- * The commands that a shard runs during a hand-over (docs/decisions/0110-hand-over.md). Their encoding is in
- * encoding/hand-over-encoding.ts. Each attempt at a hand-over has its own number, the epoch. A command carries its
- * attempt's epoch, and has no effect in any other epoch. All commands are safe to repeat.
+ * The commands that a shard runs during a hand-over, which moves keys from source shards to a target shard
+ * (docs/decisions/0110-hand-over.md). Their encoding is in encoding/hand-over-encoding.ts. Each attempt at a hand-over
+ * has its own number, the epoch. A command carries its attempt's epoch, and has no effect in any other epoch. All
+ * commands are safe to repeat.
  *
- * A *stray* is a key that the shard stores but doesn't own.
+ * A *stray* is a key that the shard stores but doesn't own. A *sealed* shard rejects commands on the moving keys.
  */
 import {
   activeLinks,
@@ -61,7 +62,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
 
 /**
  * Reads the next batch of keys to hand over. The result depends on what this replica has sent before, so the command
- * never runs in the log.
+ * runs only locally and is never written to the Raft log.
  */
 export function runReadBatch({ reader, out }: CommandContext, { state }: LocalState): void {
   const [epoch, token, copyBytesMax] = [reader.u64(), reader.u64(), reader.u32()];
@@ -144,8 +145,8 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
 }
 
 /**
- * Seals the shard after its last `receive`, so that the attempt can commit. The shard's time catches up with the
- * sources' time, because a key that a source has reported as expired must not be live here.
+ * Seals the target shard after its last `receive`, so that the attempt can commit. It also advances this shard's time
+ * to that of the source shards, because a key that a source has reported as expired must not be live here.
  */
 function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
   const { handOver } = state;

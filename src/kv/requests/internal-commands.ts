@@ -5,22 +5,23 @@
  *   any database by hash and version. An item that was rewritten after the leader made the list has a new version,
  *   so it is kept.
  * - `evictForRules` is `evict` for prefixes that exceed their limits, and removes no more items than necessary.
- *   Both eviction commands move an item to disk instead, if its rules have disk space left.
+ *   Both eviction commands move an item to disk instead, if its prefix rules allow more data there.
  * - `demote` replaces `evict` when the cluster's policy forbids eviction. An item that doesn't fit on disk is
  *   kept, unless its own rule allows eviction.
- * - `promote` moves cold items back into memory. It identifies them by hash alone, so that it also finds keys that
- *   are written constantly. An item that doesn't fit stays on disk. Promoted items displace colder ones through
- *   `evict`.
+ * - `promote` moves cold items back into memory. It identifies them by hash alone, because the version of a constantly
+ *   written key would already be out of date. An item that doesn't fit stays on disk. Promoted items displace colder
+ *   ones through `evict`.
  * - `setBudget` sets the shard's memory budget. The budget's version never decreases, so a late or repeated command
  *   changes nothing.
  * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build
  *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
- * - `skipVersions` makes a restored cluster continue above the old cluster's versions, so that fencing tokens keep
- *   increasing.
+ * - `skipVersions` makes a restored cluster's item versions start above those of the old cluster, so that fencing
+ *   tokens keep increasing.
  * - `recovered` is the first command after a shard that lost its quorum is recovered from a single replica
- *   (docs/decisions/0018-lost-majority.md). Writes that other replicas acknowledged may be lost, so sessions and
- *   feed readers must get an error instead of a reply that only looks correct.
+ *   (docs/decisions/0018-lost-majority.md). Writes that other replicas acknowledged may be lost, so the command
+ *   invalidates existing sessions and change feed positions. Their clients then get an error instead of silently
+ *   missing those writes.
  */
 import {
   equalBytes,
@@ -48,7 +49,7 @@ import type { ShardState } from '../state/shard-state.js';
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
 /**
- * After a recovery, sessions granted up to this far ahead of log time are also rejected. Sessions are granted using
+ * A recovery invalidates all sessions granted up to the log's current time plus this margin. Sessions are granted using
  * node clocks, which may differ by half of this margin. Rejecting a valid session is cheap.
  */
 const CLOCK_SKEW_MS = 1000;
@@ -269,8 +270,8 @@ function haveSameKey(a: StoredItem, b: StoredItem): boolean {
 }
 
 /**
- * Whether the cold item may move into memory. It may briefly put the shard over budget, but only if its rule has a cold
- * tier that other items can move to.
+ * Whether the cold item may move into memory. The move may briefly put the shard over budget, but only if the item's
+ * prefix rule has a cold tier that other items can move to.
  */
 function fitsInMemory(state: ReplicatedState, item: StoredItem): boolean {
   const { budget, databases, rules, timestampMs } = state;

@@ -5,7 +5,7 @@
  *
  *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
  *
- * The arguments in an undo record are passed to the push command that restores the elements.
+ * This undo record describes the push command that restores a pop's elements. The values are that command's arguments.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -52,9 +52,9 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 }
 
 /**
- * Whether the op only completes writes that were already admitted. Rejecting such an op could lose or duplicate popped
- * elements, or leave keys locked. It could also stall a hand-over, so that a shard that was merged into another would
- * stay on disk.
+ * Whether the op only completes writes that were already admitted. A node accepts these ops even when it is low on disk
+ * space. Rejecting one could lose or duplicate popped elements, or leave keys locked. It could also keep a merge from
+ * finishing, and the emptied shard would then stay on disk.
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
@@ -129,9 +129,9 @@ function stringsIn(result: Uint8Array): number[] {
 }
 
 /**
- * Call this after a node's pop `call` has run, with its result in `c.out` starting at `mark`. If the key has a
- * `redeliver` rule or its database is placed as a queue, the pop is recorded as unsettled, and its result is tagged
- * accordingly.
+ * Call this after running a pop that a node sent for a client. The result must be in `c.out`, starting at `mark`. If
+ * the key has a `redeliver` rule or is in a queue's database, the pop is recorded and its result is tagged as
+ * unsettled. The pop stays unsettled until the node confirms that it has delivered the reply.
  */
 export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
   const { out } = c;
@@ -207,8 +207,9 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
 }
 
 /**
- * Undoes an unsettled pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead
- * (state/unsettled-pops.ts). Returns false if the pop no longer exists or is already stranded.
+ * Undoes an unsettled pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that its
+ * elements are sent to the key's new shard (state/unsettled-pops.ts). Returns false if the pop no longer exists or is
+ * already stranded.
  */
 function* undoUnsettled(
   c: CommandContext,
@@ -228,7 +229,10 @@ function* undoUnsettled(
 
 // The ops.
 
-/** Releases the session's replies below `lowestUnanswered`, and settles the pops with these sequences. */
+/**
+ * Lets the shard drop the session's stored replies whose sequence numbers are below `lowestUnanswered`. Also settles
+ * the pops in `sequences`, which confirms that their replies were delivered.
+ */
 export function encodeSettle(
   w: ByteWriter,
   session: number,
@@ -316,7 +320,10 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
   putInt(c.out, undone);
 }
 
-/** Undoes all of the session's unsettled pops, unless its node has been active since the log entry `heardAt`. */
+/**
+ * Undoes all of a session's unsettled pops, unless the node that owns the session has been active since the log entry
+ * `heardAt`.
+ */
 export function encodeRedeliver(w: ByteWriter, session: number, heardAt: LogIndex): void {
   beginCommand(w, Op.redeliver);
   w.u64(session);

@@ -68,8 +68,8 @@ import { PartRunner } from '../transactions/parts.js';
 
 const ARRAY_HEAD_BYTES = 5;
 /**
- * Each slice frees this many blocks of deleted trees. It frees one more block for each `STEPS_PER_RECLAIMED_BLOCK`
- * steps that it has used, which is the cost of storing 2 KiB.
+ * Deleted collections are freed gradually. Each slice frees this many of their memory blocks, plus one for every
+ * `STEPS_PER_RECLAIMED_BLOCK` steps that the slice has used. That many steps is the cost of storing 2 KiB.
  */
 const RECLAIMED_BLOCKS = 16;
 const STEPS_PER_RECLAIMED_BLOCK = 256;
@@ -79,8 +79,8 @@ export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
   /**
-   * Key links (state/key-links.ts) that reads have found, but that aren't in the replicated state yet. The node
-   * proposes them with `addLinks`.
+   * A link records that one request used keys from several slots together (state/key-links.ts). These links come from
+   * reads, and aren't in the replicated state yet. The node proposes them with `addLinks`.
    */
   readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
@@ -92,7 +92,8 @@ export class RequestRunner {
   private allowedSteps = 0;
   private isInSession = false;
   /**
-   * The request's bytes, if it is a pop in a node's session and may have to be recorded for redelivery. Otherwise null.
+   * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be put back if they
+   * don't reach the client (pops.ts). Otherwise null. Pops in an SDK client's session aren't recorded.
    */
   private pop: Uint8Array | null = null;
   /** The index of the key argument, if the request has `HeaderFlag.withVersion`. Otherwise 0. */
@@ -138,7 +139,8 @@ export class RequestRunner {
    * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and `out`
    * must then stay as they are until `resume` returns true.
    *
-   * @param debt Limits the budget, and is charged for the request. Null for a read outside the log.
+   * @param debt Tracks the shard's recent heavy work. A high debt lowers this request's budget, and this request may
+   *   add to the debt. Null for a read outside the log.
    * @param isSkipped The request gets an error instead of running. Its session keeps that error for a retry.
    */
   start(
@@ -414,7 +416,7 @@ export class RequestRunner {
     if (this.pop !== null) recordPop(this.context, state, this.pop, mark);
     this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
-    // A request that fails changes nothing, not even the links.
+    // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLink();
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));

@@ -1,6 +1,6 @@
 /**
- * The read that a node uses to get a shard's route tag and the keys that the shard owns under that tag. The tag changes
- * whenever the shard starts or stops serving some keys (docs/decisions/0111-rerouting.md).
+ * A node uses this read to learn which keys a shard owns, along with the shard's route tag. The tag is a number that
+ * changes whenever the shard starts or stops serving some keys (docs/decisions/0111-rerouting.md).
  *
  *   result:  bytes that contain u8 tag | u8 isSealed | ownership (base/ownership.ts)
  */

@@ -35,7 +35,10 @@ const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
 /** A search that finds fewer items to evict than this is mostly wasted work. */
 const WORTHWHILE_VICTIMS_MIN = 16;
-/** With a cold tier, the maximum number of items per tier in one command. This is a few milliseconds of work. */
+/**
+ * If the shard has a cold tier (items on disk), one command evicts at most this many items from memory, and this many
+ * from disk. This is a few milliseconds of work.
+ */
 const TIER_VICTIMS_MAX = 512;
 
 export function encodeSetRules(w: ByteWriter, list: RuleList): void {
@@ -52,8 +55,8 @@ export function runSetRules(context: CommandContext): void {
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
-    // A prepared part of a cross-shard transaction will run again, and must then have the same effect. So new rules
-    // that affect writes have to wait until all locks are released.
+    // A shard runs its part of a cross-shard transaction twice, at prepare and at commit, and both runs must have the
+    // same effect. So new rules that affect writes have to wait until all locks are released.
     if (state.transactions.hasLocks && state.rules.changesWrites(list)) throw LOCK_CONFLICT;
     state.replaceRules(list);
     scanStep(state);
@@ -141,7 +144,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   const visit = (): boolean => {
     const { hash } = found;
     const longest = rules.ruleOf(found);
-    // A locked key keeps its expiry for now, so the next step starts at this key.
+    // The expiry of a locked key can't be shortened yet, so this step stops at the key and the next one starts there.
     const mustWait =
       state.transactions.isLocked(hash) && longest !== null && outlives(longest, found, timestampMs);
     if ((work >= itemsMax && hash !== lastHash) || (mustWait && (work === 0 || hash !== lastHash))) {

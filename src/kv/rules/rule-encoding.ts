@@ -4,7 +4,7 @@
  *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…
  *
  * Prefixes are in ascending order. The highest bit of `eviction` means that `diskBytesMax` is present, and the next bit
- * means that the rule redelivers.
+ * is the rule's `redeliver` option.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { putKey } from '../encoding/command-encoding.js';
@@ -26,7 +26,7 @@ const TTL_MS_MAX = 2 ** 42;
 
 export interface RuleOptions {
   readonly prefix: Uint8Array;
-  /** The limit for the total charge of the prefix's in-memory items in this shard. 0 means no limit. */
+  /** How many bytes of this shard's memory budget the prefix's items may use. 0 means no limit. */
   readonly bytesMax: number;
   /** The limit for the prefix's items on disk. If 0 or absent, the rule has no cold tier of its own. */
   readonly diskBytesMax?: number;

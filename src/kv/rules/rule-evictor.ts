@@ -1,7 +1,8 @@
 /**
- * Chooses the items to evict when a prefix is over its limit. It ranks items like the shard's evictor, but a prefix's
- * keys may be sparse in the table, so it collects one sample from many pages and takes the sample's lowest-scoring
- * items. Cold items are all rarely used, so they are evicted in the order in which they were written.
+ * Chooses the items to evict when a prefix is over its limit. It ranks items as the shard's evictor does. A prefix's
+ * keys may be spread thinly over the table's pages, so this evictor collects one sample from many pages and takes the
+ * sample's lowest-scoring items. Cold items (those moved to disk) are all rarely used, so they are simply evicted in
+ * the order in which they were written.
  *
  * The evictor isn't part of the replicated state. Each call does a bounded amount of work.
  */
@@ -21,11 +22,11 @@ import type { RuleUsage } from './rule-usage.js';
 const PAGES_MAX = 512;
 /** The search stops after this many pages if it has found less than one candidate per page on average. */
 const SPARSE_PAGES_MAX = 128;
-/** The maximum sample size. It bounds the work of the log entry, which evicts up to half of the sample. */
+/** The maximum number of items in a sample. One log entry evicts up to half of them, so this bounds its work. */
 const SAMPLE_ITEMS_MAX = 4096;
 /**
- * A sample is complete once its size is this many times the bytes to evict, and it has at least `SAMPLE_ITEMS_MIN`
- * items.
+ * A sample is complete once it holds this many times the bytes that have to be evicted, and it has at least
+ * `SAMPLE_ITEMS_MIN` items.
  */
 const SAMPLE_FACTOR = 8;
 const SAMPLE_ITEMS_MIN = 32;
@@ -74,7 +75,10 @@ export class RuleEvictor {
     this.fittedRanking().onWrite(hash, isNew);
   }
 
-  /** Chooses items, lowest score first, until their charges sum to `chargeMin`. Takes at most half of the sample. */
+  /**
+   * Chooses items, lowest score first, until evicting them would free `chargeMin` bytes of the memory budget. Takes at
+   * most half of the sample.
+   */
   choose(
     source: SweepSource,
     isCandidate: (item: Item) => boolean,

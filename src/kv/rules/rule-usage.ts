@@ -1,7 +1,7 @@
 /**
- * Tracks how much space one prefix's keys use in a shard, and how far the scan of the keys that predate the rule has
- * progressed. All of this is replicated state. It is tracked per database, so that a database can be flushed or swapped
- * in constant time.
+ * Tracks how much space the keys of one prefix rule (shard-rules.ts) use in a shard. Keys that existed before the rule
+ * are counted by a scan in hash order, whose progress is tracked here too. All of this is replicated state. It is
+ * tracked per database, so that a database can be flushed or swapped in constant time.
  *
  *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo
  *
@@ -21,14 +21,14 @@ class DatabaseUsage {
   coldItems = 0;
   countedTo = 0;
   /**
-   * Items with lower hashes have had the rule's TTL applied. It is at most `countedTo`, and is reset to 0 when the TTL
-   * is shortened.
+   * Items with lower hashes have had the rule's TTL applied. This value is at most `countedTo`, and is reset to 0 when
+   * the TTL is shortened.
    */
   scannedTo = 0;
 }
 
 export class RuleUsage {
-  /** The sum of the charges in all databases. */
+  /** The bytes that count against the rule's limits, summed over all databases. */
   bytes = 0;
   items = 0;
   coldBytes = 0;

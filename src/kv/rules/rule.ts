@@ -1,14 +1,15 @@
 /**
- * An active rule in a shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
+ * A rule sets options, such as a TTL or a memory limit, for the keys with a given prefix. `Rule` is an active rule in a
+ * shard: its options, the options that it inherits from rules with shorter prefixes, and its usage.
  */
 import type { RuleEviction, RuleOptions } from './rule-encoding.js';
 import { RuleEvictor } from './rule-evictor.js';
 import { RuleUsage } from './rule-usage.js';
 
 /**
- * A rule that evicts or demotes may exceed its limit until the leader catches up. The allowed overdraft is this
- * fraction of the limit, but at least `OVERDRAFT_BYTES`, and never more than the limit itself. Both constants affect
- * command results, so changing them requires a new cluster version.
+ * A rule that evicts items or moves them to disk may exceed its limit until the leader has freed enough space. The
+ * allowed overdraft is this fraction of the limit, but at least `OVERDRAFT_BYTES`, and never more than the limit
+ * itself. Both constants affect command results, so changing them requires a new cluster version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
 const OVERDRAFT_BYTES = 1024 * 1024;
@@ -19,7 +20,7 @@ export class Rule {
   readonly ttlMs: number;
   /** This rule's eviction policy, or that of the nearest parent that has one. */
   readonly eviction: RuleEviction;
-  /** Whether that policy allows eviction regardless of the cluster's policy. */
+  /** Whether `eviction` allows items to be evicted regardless of the cluster's policy. */
   readonly evicts: boolean;
   /** Whether this rule or a parent has `redeliver`. */
   readonly redelivers: boolean;
@@ -28,17 +29,17 @@ export class Rule {
   /** Whether this rule or a parent allows keys to move to disk (docs/decisions/0059-cold-tier.md). */
   readonly hasTier: boolean;
   /**
-   * A write is rejected if it would raise the combined usage of both tiers above this value. Infinity means no limit.
+   * A write is rejected if it would raise the combined memory and disk usage above this value. Infinity means no limit.
    */
   readonly ceilingBytes: number;
   /**
-   * Chooses which in-memory items to evict or move to disk. Null unless the rule does either to stay within a limit.
-   * Not part of the state.
+   * Chooses which in-memory items to evict or move to disk. Null if the rule has no memory limit, or neither evicts nor
+   * has a disk limit. Not part of the replicated state.
    */
   readonly evictor: RuleEvictor | null = null;
   /** Chooses which items on disk to evict. Null unless the rule evicts. */
   readonly coldEvictor: RuleEvictor | null = null;
-  /** The number of writes rejected since the node last collected this count. Not part of the state. */
+  /** The number of writes rejected since the node last collected this count. Not part of the replicated state. */
   refusedWrites = 0;
 
   constructor(

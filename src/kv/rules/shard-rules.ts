@@ -2,6 +2,9 @@
  * A shard's prefix rules (docs/decisions/0047-rules-by-prefix.md). This class finds the rules for a key, rejects writes
  * that exceed their limits, and tracks their usage. A key is subject to every rule that matches it: the rule with the
  * longest prefix, and that rule's parents. When the rules change, the shard gets a new instance.
+ *
+ * An item is in one of two tiers: in memory, or on disk (the *cold* tier). To *demote* an item is to move it to disk.
+ * An item's *charge* is the number of bytes that it counts for against the limits.
  */
 import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { PREFIX_FULL } from '../encoding/result.js';
@@ -119,8 +122,8 @@ export class ShardRules {
   }
 
   /**
-   * Whether switching to these rules could change what a write does, or multiply its work, even with limits suspended.
-   * That is the case if they change a TTL or add the first cold tier.
+   * Whether switching to the given rules could change what a write does, or make it much more expensive. That is the
+   * case if they change a TTL or add the first cold tier. Limits are ignored here, because they can be suspended.
    */
   changesWrites({ rules }: RuleList): boolean {
     const timed = rules.filter(({ ttlMs }) => ttlMs > 0);
@@ -171,8 +174,8 @@ export class ShardRules {
   }
 
   /**
-   * The policy for ranking items when the shard is full and the cluster's policy is `none`. Only items that a rule
-   * allows to be evicted or demoted are then ranked.
+   * The policy that picks the items to evict or demote when the shard is full and the cluster's policy is `none`. It
+   * applies only to items whose rule allows eviction or demotion.
    */
   get evictionPolicy(): EvictionPolicy {
     if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
@@ -281,9 +284,9 @@ function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
 
 /**
  * Chooses the tier for an item that is being written and has already been counted. `coldBefore` is the charge of the
- * cold item that it replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader reserved for
- * it. Other keys go straight to disk when writes arrive faster than the leader demotes. A large collection always stays
- * in memory.
+ * cold item that it replaces, or 0. A cold key stays cold, so that overwriting it takes no extra memory, unless it
+ * grows and its rule is out of disk space. Other keys go straight to disk when writes arrive faster than the leader
+ * demotes. A large collection always stays in memory.
  */
 function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore: number): void {
   const { database } = shard;

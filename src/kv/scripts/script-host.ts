@@ -68,9 +68,9 @@ const DENIED = {
 
 /**
  * Called for each command that a script is about to run, to support MONITOR. Only some replicas call it, so it must not
- * change anything that the script can see or is charged for. Returns the number of steps that it used, which count
- * toward the next pause. `isReplicated` is true if the script runs from the log, which means that every replica of the
- * shard runs it.
+ * change anything that the script can see or is charged for. Returns the work that it did, in steps (work-budget.ts).
+ * Those steps only make the script pause sooner to let other work run. `isReplicated` is true if the script runs from
+ * the log, which means that every replica of the shard runs it.
  */
 export type ScriptObserver = (
   args: Arguments,
@@ -92,7 +92,8 @@ export class ShardScriptHost implements ScriptHost {
   private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
-   * its later writes may also exceed the memory limit by `DRAIN_OVERDRAFT_BYTES`.
+   * its later writes may exceed the memory limit by an extra `DRAIN_OVERDRAFT_BYTES`, so that workers can still empty a
+   * queue when memory is full.
    */
   private isDraining = false;
   // The command that is running.
@@ -243,7 +244,8 @@ const EVERY_KEY = Uint8Array.of(0x2a);
 
 /**
  * Returns the slot of all keys that match the pattern, or `ANY_SLOT` if they may be in different slots. They share a
- * slot if the pattern has no wildcard, or if the prefix before the first wildcard has a placement or a hash tag.
+ * slot if the pattern has no wildcard, or if the prefix before the first wildcard contains a hash tag. They also share
+ * one if a placement rule assigns that prefix to a slot.
  */
 function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uint8Array): number {
   const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));

@@ -1,6 +1,6 @@
 /**
  * Runs scripts for the state machine: finds a script's text, compiles it, and hands it to the Lua interpreter
- * (docs/decisions/0041-scripts.md). script-host.ts runs the commands that it calls.
+ * (docs/decisions/0041-scripts.md). script-host.ts runs the commands that a script calls.
  *
  * A script that fails has changed nothing: its changes are undone, and readers of the change feed never see them.
  */
@@ -25,16 +25,17 @@ import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 /** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
 /**
- * Compiling a script shortens the time slice by this many steps per byte. They aren't charged to the work budget,
- * because only the replicas that haven't cached the script compile it.
+ * The cost of compiling a script, in steps per byte. It only brings the request's next pause closer. It isn't charged
+ * to the work budget: all replicas must charge the same amount, and a replica that has the script cached doesn't
+ * compile it.
  */
 const COMPILE_STEPS_PER_BYTE = 10;
-/** Every request is charged for the part of a script's text beyond this length, as if the script had to be compiled. */
+/** A request that runs a longer script is charged for compiling the excess bytes, even if the script is cached. */
 const FREE_TEXT_BYTES = 64 * 1024;
 const LONG_TEXT_STEPS_PER_BYTE = 2;
 /**
- * A transaction doesn't keep a compiled script that is shorter than this, because compiling it takes only about as long
- * as starting it.
+ * `TransactionScripts` doesn't keep the compiled form of a script shorter than this. Compiling such a script again
+ * takes only about as long as starting the interpreter.
  */
 const KEPT_TEXT_BYTES_MIN = 256;
 const COMPILED_RULES_MAX = 32;
@@ -88,8 +89,8 @@ export class TransactionScripts {
 
   /**
    * Returns the compiled script or an error message. A transaction keeps its compiled scripts, and is charged for their
-   * memory. Otherwise its scripts could keep evicting each other from the node's cache, and the repeated compiling
-   * wouldn't be charged.
+   * memory. If it relied on the node's cache, its scripts could evict each other and be compiled again and again,
+   * without being charged for that work.
    */
   compile(runner: ScriptRunner, script: Script, budget: WorkBudget): CompiledScript | string {
     if (script.text.length < KEPT_TEXT_BYTES_MIN) return runner.compile(script, budget);

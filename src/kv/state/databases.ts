@@ -46,10 +46,13 @@ export class Databases {
   private existing: Table[];
   /** Tables that the running transaction has replaced with empty tables, oldest first. */
   private readonly detached: Table[] = [];
-  /** Detached tables whose transaction has committed, but that frozen views are still reading. */
+  /** Detached tables whose transaction has committed, but that frozen views (see `freeze`) are still reading. */
   private retired: Table[] = [];
   private readonly digest = new Digest();
-  /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
+  /**
+   * Holds the cold items, which have moved to disk. Null until a rule allows keys to move there. From then on, every
+   * table is a `TieredTable`.
+   */
   tier: ColdTier | null = null;
   /** The database of the items that `sweep` is visiting. */
   sweptDatabase = 0;
@@ -196,7 +199,7 @@ export class Databases {
     return sum;
   }
 
-  /** The two lanes of the sum of all items' digests, regardless of their databases. */
+  /** `sumA` and `sumB` are the two 32-bit halves of the sum of all items' digests, regardless of their databases. */
   get sumA(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.sumA;
@@ -214,7 +217,7 @@ export class Databases {
     return true;
   }
 
-  /** A table that still serves a value from its original buffer (`Table.isBorrowing`), or null if there is none. */
+  /** A table that hasn't yet copied a value out of the buffer passed to `put` (`Table.isBorrowing`), or null. */
   get borrowingTable(): Table | null {
     for (const table of this.existing) if (table.isBorrowing) return table;
     return null;
@@ -322,8 +325,7 @@ export class Databases {
     for (let database = 1; database < DATABASE_COUNT && this.existing.length > 1; database++)
       this.dropIfEmpty(database);
     for (const table of this.existing) if (table.compact(itemsMax)) return true;
-    // `Table.maintain` also releases the memory that all tables share. Calling it on one table is enough, because each
-    // call resumes the previous call's search.
+    // `Table.maintain` also releases the memory that all tables share, so calling it on one table is enough.
     return (this.existing[0] as Table).maintain(itemsMax);
   }
 
@@ -364,9 +366,9 @@ export interface FrozenPart {
 
 /**
  * A point-in-time view that iterates over all of a shard's databases in turn. Among the items in memory, database 0
- * comes last. A snapshot's header has only the total item count, so this order lets the loader compute database 0's
- * count. Cold items come after all items in memory, because they are slow to read and their view pins no memory while
- * it waits.
+ * comes last. A snapshot doesn't store database 0's item count, so the loader subtracts the other databases' counts
+ * from the total. Cold items come after all items in memory, because they are slow to read. A view of items in memory
+ * pins memory until it has been read, but a view of cold items doesn't.
  */
 export class FrozenDatabases implements FrozenItems {
   private index = 0;

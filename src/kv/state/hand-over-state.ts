@@ -1,6 +1,7 @@
 /**
- * A shard's replicated hand-over state (docs/decisions/0110-hand-over.md): whether the shard is sealed, what it has
- * received, and its strays, which are the keys that it stores but doesn't own.
+ * A shard's replicated state for a hand-over, which moves keys between shards and may take several attempts
+ * (docs/decisions/0110-hand-over.md). The state records whether the shard is sealed, what it has received, and its
+ * strays. A stray is a key that the shard stores but doesn't own.
  *
  *   u8 flags | u8 routeTag | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing
  *   | u8 dropDatabase | [u8 stripeBits | u64 position]
@@ -35,8 +36,8 @@ export class HandOverState {
   /** The shard has leftover strays, which its leader removes incrementally. */
   isDropping = false;
   /**
-   * The shard lost keys without being prepared, which happens only after `shard recover`. It may have more strays than
-   * `strays` counts.
+   * The shard lost ownership of keys without being prepared, which happens only after `shard recover`. It may have more
+   * strays than `strays` counts.
    */
   areStraysUncounted = false;
   dropDatabase = 0;

@@ -1,8 +1,8 @@
 /**
- * Detects requests that use keys from several slots together, and records such keys in the shard as *links*
- * (base/linked-keys.ts).
+ * Detects requests that use keys from several slots together, because splitting the shard could slow down or break
+ * them. The shard records each such use as a *link*: the keys' databases and common prefix (base/linked-keys.ts).
  *
- * A request that is already covered by the record allocates nothing. None of this is charged to the work budget,
+ * Tracking allocates nothing if an existing link covers the request's keys. It is never charged to the work budget,
  * because it takes less time per key than the slot check, which is charged.
  */
 import {
@@ -30,9 +30,9 @@ const FIRST_BYTES = bytesMatching(/\w/);
 const LATER_BYTES = bytesMatching(/[\w.@/:-]/);
 
 /**
- * An immutable record of links. It has one link for each first segment of a key name (the part up to the first colon),
- * and at most one link without a prefix per database. A link's prefix only ever gets shorter, so the keys of each
- * recorded request stay within a single link.
+ * An immutable record of links. Links whose prefixes are the same up to the first colon are merged into one. Each
+ * database also has at most one link without a prefix. Merging can only shorten a prefix, so a single link still covers
+ * all the keys of each recorded request.
  */
 export class KeyLinks {
   readonly digest = new Digest();
@@ -107,7 +107,7 @@ export class UsedKeys {
   isTracking = false;
   /**
    * Set for a script that declares no keys. Such a script is routed to the right shard only if the keys that it uses
-   * have a placement.
+   * have a placement: a rule that keeps a prefix or database in one shard.
    */
   needsPlacement = false;
   private slot = NO_KEY_YET;

@@ -29,7 +29,7 @@ export class KeyPrefetcher {
   private readonly ends: number[] = [];
   private readonly hashes: number[] = [];
   private count = 0;
-  /** The index of the first key that no lookup has passed yet. */
+  /** The index of the key at which `hash32` resumes its search. Lookups have moved beyond the earlier keys. */
   private next = 0;
 
   constructor(private readonly hasher: KeyHasher) {}

@@ -1,7 +1,7 @@
 /**
- * Reads the keys that a shard hands over, in batches, while clients continue to change them
- * (docs/decisions/0110-hand-over.md). The sender exists only on the replica that the coordinator reads from, and isn't
- * part of the replicated state.
+ * Reads the outgoing keys, which a shard is handing over to another shard (docs/decisions/0110-hand-over.md). They are
+ * read in batches, while clients continue to change them. The sender exists only on the replica that the coordinator
+ * reads from, and isn't part of the replicated state.
  *
  * It walks each database once, and queues keys that change after the walk has passed them. A batch contains the current
  * values of the queued keys, followed by the walk's next keys. Once all walks have finished and the queue is empty, the
@@ -42,7 +42,7 @@ import type { KeyLinks } from './key-links.js';
 const COPY_WORK_MAX = 2048;
 const CHANGES_WORK_MAX = 16_384;
 const CHANGES_BYTES_MAX = 1024 * 1024;
-/** Reading a cold item costs as much as reading this many in-memory items. */
+/** Reading a cold (on-disk) item costs as much as reading this many in-memory items. */
 const COLD_WORK = 32;
 
 /** The sender gives up when this many bytes are queued, or when no batch has been read for `IDLE_MS_MAX`. */
@@ -119,8 +119,8 @@ export class KeySender {
    */
   private readonly tally = new Tally();
   /**
-   * The current entry's updates to the tally, kept in case they are rolled back. Each update is four numbers: the
-   * change's version, the database, and the item's old and new versions.
+   * The updates that the current log entry has made to `tally`, kept so that a rollback can undo them. Each update is
+   * four numbers: the change's version, the database, and the item's old and new versions.
    */
   private readonly counted: number[] = [];
 
@@ -167,7 +167,8 @@ export class KeySender {
   }
 
   /**
-   * Call before the item with `changed`'s key is stored or removed. The change's version is the shard's `lastVersion`.
+   * Call before a key is written or removed. `changed` holds the key. The change's version is the shard's
+   * `lastVersion`.
    */
   onChange(database: number, changed: Item, isRemoval: boolean): void {
     const { hash, keyBytes, keyStart, keyEnd } = changed;
@@ -236,8 +237,8 @@ export class KeySender {
     if (token !== this.token) return token === this.previousToken ? this.batch : null;
     const { changes, copy, shard } = this;
     this.copiedKeys = 0;
-    // A single value can be nearly as large as a whole command. So if changes crowded new keys out of the last batch,
-    // this batch gives the space to new keys.
+    // One large changed value can fill a batch and leave no space for keys that haven't been sent yet. If that happened
+    // in the last batch, this batch omits the changes, so that the copy makes progress.
     changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
     this.sendChanges();
     const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;
@@ -466,7 +467,10 @@ function putItem(w: ByteWriter, database: number, item: Item): void {
   endRecord(w, at);
 }
 
-/** Sends one version of a large collection, as edits to the target's version. It uses one record in each batch. */
+/**
+ * Sends one version of a large collection, as edits to the target's version. The edits may span several batches, with
+ * one record in each.
+ */
 class Transfer implements TreeEdits {
   /** Set if the key has changed again. It then has to be queued once this version has been sent completely. */
   isOutdated = false;
@@ -543,7 +547,10 @@ class Transfer implements TreeEdits {
   }
 }
 
-/** The changed keys, oldest first, stored in buffers. `shift` fills the fields. */
+/**
+ * The changed keys, oldest first, stored in buffers. `shift` removes the oldest key and loads it into this object's
+ * `database`, `hash`, `version` and `key`.
+ */
 class KeyQueue implements KeyName {
   database = 0;
   hash = 0;

@@ -8,7 +8,7 @@ import { ShortBytesError, type ByteReader, type ByteWriter } from '../../base/in
 import { beginCommand, Op } from '../encoding/command-encoding.js';
 
 export interface ReadOnlyMode {
-  /** The map version that the mode came from, or 0 if the shard's mode has never changed. */
+  /** The version of the shard map that set this mode, or 0 if the shard's mode has never changed. */
   readonly version: number;
   readonly isOn: boolean;
   /** The token of the only program that may still write, or 0 if there is none. */

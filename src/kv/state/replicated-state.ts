@@ -1,6 +1,6 @@
 /**
  * The view of a shard that commands get. It exposes only what is identical on all replicas, so a command that reads
- * anything else, such as access statistics, the change feed or the table's layout, doesn't compile.
+ * anything else doesn't compile. For example, it hides access statistics, the change feed and the table's layout.
  *
  * Add a member only if it returns the same value on every replica, even after a restart or after loading a snapshot.
  */

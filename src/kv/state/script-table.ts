@@ -2,8 +2,9 @@
  * The scripts that a shard stores, so that commands can refer to them by digest (docs/decisions/0041-scripts.md). This
  * is replicated state. It is a cache that is invisible to clients: SCRIPT EXISTS and SCRIPT FLUSH don't touch it.
  *
- * A script is kept for at least `SCRIPT_KEPT_MS` of log time after it is stored or renewed. Nodes rely on this when
- * they omit its text. After that time, the script may be dropped to free space for another script.
+ * A script is kept for at least `SCRIPT_KEPT_MS` after it is stored or renewed, as measured by the timestamps in the
+ * log. Nodes rely on this when they send a command with only the script's digest. After that time, the script may be
+ * dropped to free space for another script.
  *
  *   snapshot: 20 bytes digest | u64 renewedMs | u32 length | text
  */

@@ -84,7 +84,7 @@ const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 /**
  * To undo a flush, a request needs memory for an empty table and for a copy of each rule's usage. That memory is
- * estimated as this many bytes for each step that the flush costs.
+ * estimated as this many bytes for each step that the flush is charged (work-budget.ts).
  */
 const UNDO_BYTES_PER_STEP = 8;
 /** A table that is kept for an undo holds a whole segment, however few items it has. */
@@ -137,16 +137,16 @@ export class ShardState {
   /** Versions of collections that are being copied from this replica. Not part of the state. */
   readonly keptVersions = new KeptVersions();
   /**
-   * Whether a client is waiting on this replica for the running command. Only that replica's sampler counts the
-   * command.
+   * Whether this replica is the one that replies to the running command. The samplers of the other replicas don't count
+   * the command.
    */
   hasCaller = false;
   /** Set while a read command runs. Only lookups by read commands count as reads for eviction. */
   isReading = false;
 
   /**
-   * Set once a command pops from a collection. Such a command may also store data, as LMOVE does, and may then exceed
-   * memory limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
+   * Set once a command pops from a collection. Some of these commands, such as LMOVE, also store data. They are allowed
+   * to exceed memory limits by `DRAIN_OVERDRAFT_BYTES`, so that workers can still empty a queue when memory is full.
    */
   isDraining = false;
   /** The result of the last successful `find`, or the current item during a table scan. */
@@ -196,7 +196,9 @@ export class ShardState {
     this.database = database;
   }
 
-  /** The sum of the items' charges, which is the shard's accounted memory usage. */
+  /**
+   * The sum of the items' charges. An item's charge is the number of bytes that it counts against the memory budget.
+   */
   get charge(): number {
     const { databases } = this;
     const charge = databases.contentBytes + ITEM_CHARGE_BYTES * databases.itemCount;
@@ -258,7 +260,10 @@ export class ShardState {
     return !this.handOver.isSealed || !this.isSealedKey(database, bytes, start, end);
   }
 
-  /** Whether the shard is sealed, and is about to gain or lose the key. */
+  /**
+   * Whether a hand-over is moving the key to or from this shard, and has sealed the shard. A sealed shard rejects
+   * commands on the moving keys.
+   */
   isSealedKey(database: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { ownership } = this;
     if (!this.handOver.isSealed || ownership.next === null) return false;
@@ -306,7 +311,8 @@ export class ShardState {
       handOver.strays = handOver.outgoing;
       if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
     } else if (gainsKeys && (handOver.isDropping || handOver.strays.keyCount > 0)) {
-      // The shard was recovered from a replica that had only part of the copy, so its collections may be incomplete.
+      // The shard was recovered from a replica that had received only part of the hand-over's data, so its collections
+      // may be incomplete.
       handOver.isBroken = true;
       handOver.isPrepared = false;
       if (!handOver.isDropping) handOver.restartDropping();
@@ -368,15 +374,16 @@ export class ShardState {
 
   /**
    * Finds the item with this key, unless it is expired. If the item is live in the applied state but expired at `nowMs`
-   * (the leader's clock), this sets `needsTime`, and the read must wait until the log's time reaches `nowMs`. Without
-   * that wait, a later leader with a slower clock could return an item that this read reported as expired.
+   * (the leader's clock), this sets `needsTime`, and the read must wait until the log's time reaches `nowMs`. If the
+   * read reported the item as expired without waiting, a later leader with a slower clock could return the item again.
    *
    * For a cold value, only the length is loaded until `loadFound` is called, so that the caller can charge for the read
    * first.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
-    // The hash is signed, because V8 allocates memory for an argument or result above 2^31 unless it inlines the call.
+    // The hash is a signed integer, because V8 allocates memory for an argument or result above 2^31 unless it inlines
+    // the call.
     const signedHash = this.prefetcher.hash32(bytes, start, end);
     const hash = (this.lookupHash = signedHash >>> 0);
     const isStored = this.table.find(signedHash, bytes, start, end, found, false);
@@ -408,7 +415,10 @@ export class ShardState {
     this.isReading = isReading;
   }
 
-  /** Visits a database's items in `found`, like `Table.scan`. For a cold value, only the length is loaded. */
+  /**
+   * Like `Table.scan`, puts each of a database's items in `found` and calls `visit`. For a cold value, only the length
+   * is loaded.
+   */
   scan(database: number, fromHash: number, visit: () => boolean): void {
     const { found, work } = this;
     work.spend(SCAN_START_STEPS);
@@ -586,8 +596,9 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // A swap breaks any running hand-over attempt. The other shards may apply their part of the SWAPDB too late, and a
-    // shard can't swap only the keys that it has taken over.
+    // A swap breaks any running hand-over attempt. Each shard applies SWAPDB separately, so keys could move between a
+    // shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't swap only the
+    // keys that it has taken over.
     this.handOver.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);
@@ -604,7 +615,7 @@ export class ShardState {
     this.swapVersion = this.lastVersion;
   }
 
-  /** Call after replacing tables. `event` holds the event's key. */
+  /** Call after replacing tables. Records a change feed event, whose key is taken from the item `event`. */
   private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
     const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
     selectAgain();

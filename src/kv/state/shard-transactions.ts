@@ -1,7 +1,8 @@
 /**
  * A shard's state for cross-shard transactions (docs/decisions/0116-transactions-across-shards.md): the parts that it
- * has prepared, their locks, and the commits that it has decided as the home shard. All of it is replicated. The
- * snapshot records are:
+ * has prepared, their locks, and the commits that it has decided as the home shard. A part is the share of a
+ * transaction that one shard runs. The home shard is the one that decides whether the transaction commits. All of this
+ * state is replicated. The snapshot records are:
  *
  *   u8 0 | u64 floor
  *   u8 1 | id | u64 map version | u16 count | u32 participant…
@@ -20,7 +21,7 @@ import {
 import { Digest } from '../table/hashing.js';
 import { lockOf, LockTable, type LockSet } from '../lock-table.js';
 
-/** What a part's results depend on, besides its keys. A part is the share of a transaction that one shard runs. */
+/** What a part's results depend on, besides its keys. */
 export interface PartMoment {
   /** The log's time at the transaction's first `prepare` in this shard. */
   readonly timeMs: number;
@@ -33,7 +34,7 @@ export interface PreparedPart extends LockSet, PartMoment {
   readonly id: TransactionId;
   readonly mapVersion: MapVersion;
   readonly home: GroupId;
-  /** What the part will add to the shard's charge. */
+  /** The bytes that the part will add to what the shard counts against its memory budget. */
   readonly reservedBytes: number;
   /** The first bytes of the part's first few keys, for display. */
   readonly keyNames: readonly Uint8Array[];
@@ -70,7 +71,7 @@ export class ShardTransactions {
   hasLocks = false;
   /** Whether the shard has ever taken part in a transaction. */
   isUsed = false;
-  /** Transactions with a sequence up to this value can no longer commit in this shard. */
+  /** A transaction can no longer commit in this shard if its `TransactionId.sequence` is at most this value. */
   floor = 0;
   readonly locks = new LockTable();
   /** The length of all prepared parts, and the sum of their `reservedBytes`. */

@@ -12,20 +12,23 @@
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
- *   if any are cold:  u8 6 | u64 cold items
- *   if any:       u8 3 (sessions) and u8 21 (kept), see sessions.ts; before the items
- *   all others:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
- *   before them:  u8 4 (items of a database other than 0) | u8 database | u64 items in it | items as above
- *   after them:   u8 5 (cold items) | u8 database | items as above
+ *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
+ *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unsettled pops), see sessions.ts
+ *   in-memory items of databases other than 0:  u8 4 | u8 database | u64 items in that database | item…
+ *   in-memory items of database 0:  u8 2 | item…
+ *   cold items:  u8 5 | u8 database | item…
+ *
+ *   item:  u64 version | u64 expiryMs | u16 key length | u32 value length | key | value
  *
  * A collection's value length has bit 31 set, and is followed by u8 type. A large collection has length 0 and this value:
  *
  *   u8 trees | (u8 isSorted | u32 records)… | (u8 length, or 255 and u32 length | record)…
  *
- * The records may continue in the next chunks of the same kind, before their first item.
+ * Records that don't fit in one chunk continue in the next chunk of the same kind, before that chunk's first item.
  *
- * `itemCount` and the sums cover all databases and both tiers. The loaded state must match them at the end, so a
- * lost, duplicated or corrupt chunk is detected even if the transport's checks missed it.
+ * The header's `itemCount` and checksums (sum a and sum b) cover the items of all databases, in memory and on disk. The
+ * loaded state must match them at the end, so a lost, duplicated or corrupt chunk is detected even if the transport's
+ * checks missed it.
  */
 import {
   assert,

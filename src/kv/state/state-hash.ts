@@ -200,7 +200,7 @@ export class KvRehash implements StateRehash {
   step(): boolean {
     const { frozen, item } = this;
     if (frozen === null) return false;
-    if (frozen.isCutOff) return true; // the caller eventually gives up
+    if (frozen.isCutOff) return true; // the table was closed: keep reporting more work until the caller gives up
     let bytesLeft = STEP_BYTES_MAX;
     for (let left = STEP_ITEMS_MAX; left > 0 && bytesLeft > 0; left--) {
       if (!this.isInValue) {

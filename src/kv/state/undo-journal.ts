@@ -7,7 +7,8 @@
  *
  *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
  *
- * The journal isn't replicated state, but its memory is charged to the request's budget, so its size is deterministic.
+ * The journal isn't replicated state. However, its memory is charged to the request's budget, which can make the
+ * request fail, so the charge must be the same on every replica.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { EventName, type EventKind } from '../feed/feed-events.js';
@@ -32,8 +33,8 @@ const CHANGE_STEPS = 50;
 /** The size of a record, excluding its key and value but including its entry in `starts`. */
 const RECORD_BYTES = 64;
 /**
- * The cost of saving a collection's trees. They are then shared, so the next change has to copy the pages from the root
- * to a leaf.
+ * The cost of saving a collection's trees. The journal then shares their pages with the live collection, so the next
+ * change has to copy the pages from the root to a leaf.
  */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
@@ -98,7 +99,10 @@ export class UndoJournal {
     return item.type !== STRING_TYPE && item.version > this.savepointVersion;
   }
 
-  /** Call before the item with `changed`'s key and hash is stored or removed. The change's version is `lastVersion`. */
+  /**
+   * Call before an item is stored or removed. `changed` supplies the key and its hash. The change's version is
+   * `lastVersion`.
+   */
   saveItem(kind: EventKind, name: EventName, changed: Item): void {
     const { item, state } = this;
     const page = this.beginRecord(kind, state.database, changed, name);
@@ -118,7 +122,7 @@ export class UndoJournal {
       // replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
-      // Charge now for the copy that an undo would make.
+      // An undo would have to copy the value, so charge for that now.
       state.work.spend(Math.ceil(length / BYTES_PER_STEP), item.version > this.versionBefore ? length : 0);
     } else this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
     item.release();
@@ -142,7 +146,10 @@ export class UndoJournal {
     );
   }
 
-  /** Saves a change to whole databases, which `undo` reverts. `event` holds the event's key. */
+  /**
+   * Saves a change that affects whole databases. `undo` reverts the change. `event` holds the key to report in the
+   * change feed.
+   */
   saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
     this.beginRecord(kind, database, event).u8(Undo.call);
     this.callbacks.push(undo);

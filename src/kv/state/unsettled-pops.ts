@@ -1,17 +1,19 @@
 /**
  * Pops whose replies may not have reached their clients. They are recorded only for keys that have a `redeliver` rule
- * or are in a database that is placed as a queue (docs/decisions/0106-kept-replies.md). A pop stays here until the
- * client's node settles it or asks to put it back, or until the leader redelivers it.
+ * or are in a database whose placement marks it as a queue (docs/decisions/0106-kept-replies.md). The client's node
+ * *settles* a pop by confirming that it has delivered the reply. A pop stays here until that node settles it or asks to
+ * put its elements back, or until the leader redelivers them.
  *
- * A pop is *stranded* if it had to be undone while its key was sealed or in another shard. The leader's node then sends
- * its elements to the key's owner, and settles the pop (gateway/stranded-pops.ts).
+ * A pop is *stranded* if it had to be undone while its key was being handed over to another shard, or had already
+ * moved. The leader's node then sends the popped elements to the shard that owns the key, and settles the pop
+ * (gateway/stranded-pops.ts).
  *
  * This is replicated state. It outlives sessions, so an element isn't lost when its session expires during an outage.
  */
 import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
-/** New pops in nodes' sessions are rejected while the unsettled pops take up this many bytes. */
+/** While the unsettled pops take up this many bytes, the shard rejects new pops that nodes send for their clients. */
 const UNSETTLED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;

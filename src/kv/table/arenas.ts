@@ -13,15 +13,15 @@ const ARENA_SLOTS = 528;
 /** The number of dropped tables' slots that one `reclaimRetired` call frees. This takes microseconds. */
 const RECLAIMED_SLOTS = 64;
 /**
- * An arena is evacuated when the unused part of its physical memory exceeds this share and is at least
- * `WASTE_BYTES_MIN`.
+ * To evacuate an arena is to move its used slots to other arenas and then drop it. This is done when the unused part of
+ * its physical memory exceeds this share and is at least `WASTE_BYTES_MIN`.
  */
 const WASTE_SHARE = 1 / 256;
 const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
 /**
- * The number of free slots to keep while tables are being written to, in addition to a sixteenth of the number of used
- * slots. They will be needed soon. Evacuating an arena to release only a few slots wouldn't pay off, because the
- * evacuation occupies an extra arena until the old one is garbage collected.
+ * While tables are being written to, free slots will soon be needed again. So this many are kept, plus one for every 16
+ * used slots. Evacuating an arena to release only a few slots wouldn't pay off, because the evacuation occupies an
+ * extra arena until the old one is garbage collected.
  */
 const BUSY_FREE_SLOTS = ARENA_SLOTS / 2;
 const BUSY_FREE_SHARE = 1 / 16;
@@ -90,9 +90,9 @@ export class SegmentArenas {
 
   /**
    * Turns bulk allocation of arenas on or off. It is used during node startup. V8's garbage collector marks the whole
-   * heap whenever buffers have grown by 64 MiB, but only once for buffers that are created together. So while this is
-   * on, the number of buffers is doubled whenever they run out. The cost is that each doubling blocks the event loop
-   * for longer than creating one arena would.
+   * heap each time the total size of buffers grows by 64 MiB. Creating many buffers at once triggers only one such
+   * pass. So while this is on, the number of buffers is doubled whenever they run out. The cost is that each doubling
+   * blocks the event loop for longer than creating one arena would.
    */
   growInBulk(isOn: boolean): void {
     this.reserve = isOn ? [] : null;
@@ -310,7 +310,10 @@ export const FRAME_WORDS = 1024;
 export const FRAME_BYTES = FRAME_WORDS * 4;
 const SLOT_FRAMES = SEGMENT_BYTES / FRAME_BYTES;
 const ALL_FREE = (1 << SLOT_FRAMES) - 1;
-/** A word's address, `frame * FRAME_WORDS + offset`, has 32 bits, which limits a process's indexes to 16 GiB. */
+/**
+ * The address of a 4-byte word is `frame * FRAME_WORDS + offset`. It must fit in 32 bits, which limits a process's
+ * indexes to 16 GiB.
+ */
 const SLOTS_MAX = 2 ** 18;
 /** The pool keeps two slots' worth of free frames, plus 1/128 of the frames in use. */
 const FREE_FRAMES_MIN = 2 * SLOT_FRAMES;
@@ -478,7 +481,10 @@ export class FramePool {
   }
 }
 
-/** The number of set bits in a 16-bit mask. It avoids a loop, since one step counts hundreds of masks. */
+/**
+ * The number of set bits in a 16-bit mask. It avoids a loop, since `FramePool.choose` may call it hundreds of times in
+ * a row.
+ */
 function countBits(mask: number): number {
   const pairs = mask - ((mask >>> 1) & 0x5555);
   const fours = (pairs & 0x3333) + ((pairs >>> 2) & 0x3333);

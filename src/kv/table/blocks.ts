@@ -1,5 +1,7 @@
 /**
- * Memory for trees: numbered, reference-counted blocks in the arenas that all tables in the process share.
+ * Memory for B+trees, in numbered, reference-counted blocks. The blocks are stored in arenas: large buffers that all
+ * tables in the process share. An arena is divided into 64 KiB slots, which are unrelated to hash slots. A directory
+ * maps each block's number to its slot and offset.
  *
  * Blocks of the same size fill their slots without gaps. When a block is freed, the last block of that size moves into
  * its place. So memory never fragments, and a block's address is valid only until the next `freeBlock`.
@@ -44,8 +46,8 @@ const slots: (Slot | null)[] = [];
 const freeSlotNumbers: number[] = [];
 
 /**
- * The block size to use for a request, indexed by its bytes / `SIZE_STEP_BYTES`. There are at least eight sizes per
- * doubling, and a whole number of blocks of each size fills a slot almost exactly.
+ * The block size for each allocation, indexed by the requested bytes / `SIZE_STEP_BYTES`, rounded up. There are at
+ * least eight sizes per doubling, and a whole number of blocks of each size fills a slot almost exactly.
  */
 const SIZES: BlockSize[] = [];
 for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {

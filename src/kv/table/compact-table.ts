@@ -45,8 +45,9 @@ const DUE_ITEMS_MAX = 256;
 const RECLAIM_WRITES = 64;
 
 /**
- * An item that was overwritten n versions after its last write is likely to be overwritten again after about n more. So
- * its version field is made wide enough for this multiple of n.
+ * An item that was overwritten n versions after its last write is likely to be overwritten again after about n more. An
+ * overwrite in place needs the new version to fit in the item's variable-width version field. So the field is made wide
+ * enough for the version to grow by this multiple of n.
  */
 const AHEAD_RATIO = 2;
 /** The value of `lookupSlot` if the table has changed since the last `find`. */
@@ -162,8 +163,8 @@ export class CompactTable implements Table {
   }
 
   /**
-   * Orders items from different shards that have the same hash and version, so that the result doesn't depend on their
-   * positions.
+   * Orders two items with the same hash and version, regardless of their positions. Two items can have the same version
+   * if one was handed over from another shard.
    */
   private breakTie(a: number, b: number): number {
     const [first, second] = [new Item(), new Item()];
@@ -751,8 +752,8 @@ class FrozenTable implements FrozenItems {
 }
 
 /**
- * The bytes of garbage that are allowed in addition to an eighth of the live bytes, so that a small table isn't
- * compacted constantly.
+ * Writes trigger compaction once garbage exceeds `BUSY_SHARE` of the live bytes plus this many bytes. The slack keeps a
+ * small table from being compacted constantly.
  */
 const SLACK_BYTES = SEGMENT_BYTES / 4;
 const BUSY_SHARE = 1 / 8;

@@ -1,9 +1,10 @@
 /**
  * A resumable walk over a table's items, for copying or removing many of them.
  *
- * The index divides the hash space evenly into pages, and their number depends on the total item count. So filling or
- * emptying a table in hash order would leave most items in a few huge pages. To avoid this, the hashes are divided into
- * stripes, which are visited in bit-reversed order. The order depends only on the items, never on the table's layout.
+ * A table's index divides the hash space evenly into pages, and the number of pages depends on the item count. If a
+ * table were filled or emptied in hash order, its items would be bunched in one part of the hash space, in a few huge
+ * pages. So the walk divides the hash space into equal ranges (stripes), and visits them in bit-reversed order, which
+ * keeps the items spread out. The order depends only on the items, never on the table's layout.
  */
 import type { Item } from './item.js';
 import type { Table } from './table.js';
@@ -40,9 +41,9 @@ export class HashWalk {
   }
 
   /**
-   * Calls `visit` with each of the next items in `into`. `visit` must not change the table. Stops after about
-   * `itemsMax` items, or once `visit` returns false, but never between items with the same hash. For a cold value, only
-   * the length is loaded.
+   * Loads the next items into `into` one at a time, and calls `visit` for each. `visit` must not change the table.
+   * Stops after about `itemsMax` items, or once `visit` returns false, but never between items with the same hash. For
+   * a cold value, only the length is loaded.
    */
   advance(table: Table, itemsMax: number, into: Item, visit: () => boolean): void {
     const width = END / 2 ** this.stripeBits;

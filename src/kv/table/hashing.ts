@@ -28,7 +28,7 @@ interface DigestedItem {
 /**
  * The table's hash: HalfSipHash-1-3 (Aumasson and Bernstein) with a 32-bit output, keyed by the shard's seed.
  *
- * The hash needs a secret key because clients choose the items' keys. With an unkeyed hash, a client could send keys
+ * The hash needs a secret seed because clients choose the items' keys. With an unseeded hash, a client could send keys
  * that all collide, and stall the event loop. `reap` and `evict` commands refer to items by this hash, so it must not
  * change.
  */
@@ -101,7 +101,10 @@ export class KeyHasher {
  * size, or its digest would differ.
  */
 export const DIGEST_BLOCK_BYTES = 4096;
-/** Shorter fields are read byte by byte, because each may be in a different buffer that would need a new `DataView`. */
+/**
+ * Fields below this length are read byte by byte. Each may be in a different buffer, and is too short to justify a new
+ * `DataView`.
+ */
 const VIEW_BYTES_MIN = 16;
 /** The minimum length for using `stripes`. For fewer bytes, merging its four sums would cost more than they save. */
 const STRIPED_BYTES_MIN = 64;
@@ -165,8 +168,8 @@ export class Digest {
   }
 
   /**
-   * Mixes in the whole words of a field whose length was already mixed in. May be called repeatedly for consecutive
-   * parts that consist of whole blocks.
+   * Mixes in the whole words of a field whose length was already mixed in. A long field may be passed in several calls,
+   * split at multiples of `DIGEST_BLOCK_BYTES`.
    */
   wholeWords(bytes: Uint8Array, start: number, end: number): void {
     if (end - start >= VIEW_BYTES_MIN) {

@@ -1,6 +1,7 @@
 /**
- * A reusable view of one item, so that table reads and writes don't allocate. It is valid until the next call that
- * fills it or changes the table. While it is referenced, it keeps the bytes that it points to in memory.
+ * A reusable view of one item, so that table reads and writes don't allocate. The view is valid until the next call
+ * that fills it or changes the table. The buffers that it points to can't be garbage collected while the view is
+ * reachable.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 import type { Forest } from './tree.js';
@@ -38,15 +39,15 @@ export class Item {
   valueStart = 0;
   valueEnd = 0;
   /**
-   * Whether the value's bytes are immutable, so that the table may borrow them until it has copied them. `setValue`
-   * resets it.
+   * Whether the value's bytes are immutable, so that the table may keep a reference to them and copy them later.
+   * `setValue` resets this flag.
    */
   isValueRetainable = false;
   /** The data type. `setValue` resets it. */
   type = STRING_TYPE;
   /**
-   * A large collection's trees, or null. Such an item has no value bytes, and its value length is set to the trees'
-   * charge.
+   * The B+trees that hold a large collection, or null. An item with trees has no value bytes. Its value length is set
+   * to the trees' charge, which is the size that counts against the memory limit.
    */
   forest: Forest | null = null;
 

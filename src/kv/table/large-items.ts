@@ -1,15 +1,16 @@
 /**
- * Stores items larger than a few kilobytes. Each has its own buffer, and a number in a directory. An item caches its
- * digest, so that removing it doesn't need another pass over megabytes of data.
+ * Stores items larger than a few kilobytes. Each item has its own buffer, and is found by its number in an array called
+ * the directory. An item caches its digest (a hash of its content), so that removing the item doesn't need another pass
+ * over megabytes of data.
  *
  * A value that is appended to gets spare space at its end. Its next version then reuses the buffer, and costs only the
- * appended bytes. Only the newest version in a shared buffer is ever extended, so views can still read the older
- * versions. Bytes in the middle of a value are also overwritten in place. If a frozen view may need those bytes, the
- * value is copied first.
+ * appended bytes. A frozen view (a point-in-time view of the table) can still read the older versions, because only the
+ * newest version in a shared buffer is ever extended. Bytes in the middle of a value are also overwritten in place. If
+ * a frozen view may need those bytes, the value is copied first.
  *
  * The directory is divided into parts. `freeze` captures the list of parts, and a part that a view may use is copied
- * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count, its key's hash, a
- * deferred digest, and the copy of a borrowed value.
+ * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count and what is filled in
+ * later: its key's hash, its digest (see `DeferredDigests`) and its value's bytes (see `BorrowedValue`).
  *
  * A large collection is also a large item, with only its key in the buffer. The item and its trees do change in place,
  * as long as no view may need them.
@@ -40,7 +41,10 @@ export class LargeItem {
    */
   borrowed: BorrowedValue | null = null;
   type = STRING_TYPE;
-  /** The trees of a large collection, and their charge when the item was last stored. */
+  /**
+   * The trees of a large collection, and the bytes that they counted against the memory limit when the item was last
+   * stored.
+   */
   forest: Forest | null = null;
   forestBytes = 0;
   /**
@@ -79,8 +83,8 @@ export class LargeItem {
 interface Part {
   readonly items: (LargeItem | null)[];
   /**
-   * The number of frozen views that had been created when this copy of the part was made. Any later view may use the
-   * part, so the part must then not change.
+   * The number of frozen views that had been created when this copy of the part was made. Once another view is created,
+   * this copy must not change, because that view may use it.
    */
   readonly epoch: number;
 }
@@ -196,8 +200,9 @@ export class LargeItems {
     const isEdited = forest === this.at(number).forest && !this.isShown(this.at(number));
     const clone = isEdited ? null : forest.clone();
     const large = this.unshared(number);
-    // Count the old pages that views may still need. Removing a few records copies their page, so it shows up in the
-    // copied bytes. Removing many records drops whole pages without copying them, so those bytes are added separately.
+    // Count the old pages that views may still need. Removing a few records copies their page, so `takeCopiedBytes`
+    // includes that page. Removing many records drops whole pages without copying them, so those bytes are added
+    // separately.
     const droppedBytes = large.forestBytes - item.valueEnd;
     const replacedBytes = forest.takeCopiedBytes() + (droppedBytes > PAGE_BYTES ? droppedBytes : 0);
     for (const view of this.views) this.pinnedBytes += view.keepPages(replacedBytes);
@@ -310,7 +315,7 @@ export class FrozenLargeItems {
 
   constructor(
     private readonly parts: (readonly (LargeItem | null)[] | null)[],
-    /** The charge of all trees in the view. */
+    /** The bytes that all trees in the view count against the memory limit. */
     private readonly forestBytes: number,
     /** Called when the view releases this many bytes. `isOver` is true if the view has finished. */
     private readonly onPassed: (bytes: number, isOver: boolean) => void,
@@ -424,8 +429,8 @@ export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
  * Large items that were edited, and whose digests haven't been computed yet. Without deferral, writing one byte to an 8
- * MiB value would cost a pass over the whole value. Their total size is bounded, so that computing the table's sum
- * takes bounded time.
+ * MiB value would cost a pass over the whole value. The total size of these items is bounded, so that computing the
+ * table's sum takes bounded time.
  */
 export class DeferredDigests {
   private bytes = 0;

@@ -1,7 +1,8 @@
 /**
- * A table's index. For each item it stores a 32-bit position and a tag, which is the last 8 bits of the key's hash.
- * Items are kept unordered in pages of about 48, and a page is searched by comparing four tags at a time. The index
- * grows by splitting one page, and shrinks by merging two (`PageDirectory`).
+ * A table's index. For each item it stores a tag (the last 8 bits of the key's hash) and the item's 32-bit position in
+ * the table's storage (segment-store.ts). Items are kept unordered in pages of about 48, and a page is searched by
+ * comparing four tags at a time. The index grows by splitting one page, and shrinks by merging two (`PageDirectory`).
+ * Each non-empty page is stored in a block of memory, which has one slot per item (`PageBlocks`).
  *
  * Most methods work on the most recently opened page. The index doesn't store keys, so a split gets the hashes from the
  * table.
@@ -346,7 +347,8 @@ const PAGES_MAX = 2 ** 24;
 /**
  * Linear hashing, which maps a hash to its page, and a page to its block. The page number is the hash's leading bits in
  * reverse order. With P pages and 2^L <= P < 2^(L+1), it uses the first L bits, or L + 1 bits for pages that have
- * already been split. So each page covers a range of hashes, and pages are added and removed at the end, one at a time.
+ * already been split. A page's hashes share their leading bits, so they form a range. Reversing the bits gives a new
+ * page the next unused number, so pages are added and removed at the end, one at a time.
  *
  * An entry has two words: one for the block's address, and one for the item count and size class. Entries are stored in
  * parts of 512, so that the directory can grow without being copied in full.
@@ -479,13 +481,14 @@ function classFor(count: number): number {
  *
  *   block: page number | tags, four per word | positions, one per word
  *
- * There are about thirty size classes, each about an eighth larger than the previous one, and chosen so that a whole
- * number of blocks fills a frame. Each class fills its own frames without gaps: when a block is freed, the last block
- * of its class moves into its place. So at most one frame per class is partly empty. A page with more than 800 items,
- * which only equal hashes can cause, has its own array (class `SINGLE`).
+ * Blocks are stored in frames, which are 4 KiB pieces of the shared arenas (arenas.ts). There are about thirty size
+ * classes of blocks, each about an eighth larger than the previous one, and chosen so that a whole number of blocks
+ * fills a frame. Each class fills its own frames without gaps: when a block is freed, the last block of its class moves
+ * into its place. So at most one frame per class is partly empty. A page with more than 800 items, which only equal
+ * hashes can cause, has its own array (class `SINGLE`).
  *
- * An address is a word's index across all slots, as a signed 32-bit integer. It is invalid after any call that frees a
- * block.
+ * A block's address is the index of its first word, counted across all memory in the frame pool. The address is a
+ * signed 32-bit integer, and is invalid after any call that frees a block.
  */
 class PageBlocks implements FrameOwner {
   private readonly frames: number[][] = CAPACITIES.map(() => []);

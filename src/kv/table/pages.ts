@@ -46,7 +46,7 @@ export interface RecordView {
   end: number;
 }
 
-/** The number of frozen views created in this process. */
+/** The number of frozen views (point-in-time views of a table, see `Table.freeze`) created in this process. */
 let epoch = 0;
 /** Blocks without references, which still hold references to their children. */
 const garbage: number[] = [];

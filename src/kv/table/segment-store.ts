@@ -3,9 +3,10 @@
  * bits. It is either a segment number and offset or, from `LARGE_FROM` up, the number of a large item.
  *
  * Two segments are open: one for writes, and one for items that compaction moves, so that new items aren't mixed with
- * old items. All other segments are full. Full segments are kept in the garbage lists (`GarbageLists`), with two
- * exceptions: the segment that compaction is emptying (the victim), and segments that it had to skip because a frozen
- * view pins them (`parked`).
+ * old items. All other segments are full. Full segments are kept in `GarbageLists`, ordered by their share of deleted
+ * items (garbage). There are two exceptions: the segment that compaction is emptying (the victim), and pinned segments
+ * that compaction had to skip (`parked`). A segment is pinned while a frozen view still has to read it. A frozen view
+ * shows the store as of one point in time (`FrozenSegments`).
  */
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
@@ -16,7 +17,10 @@ import { LargeItems, viewLarge } from './large-items.js';
 /** Positions at or above this value refer to large items. */
 export const LARGE_FROM = 0xf0000000;
 const SEGMENTS_MAX = LARGE_FROM / SEGMENT_BYTES;
-/** The maximum size of a table's small items, including garbage. Write admission keeps a shard's charge below it. */
+/**
+ * The maximum size of a table's small items, including garbage. Write admission keeps the bytes that a shard counts
+ * against its memory budget below this size.
+ */
 export const SMALL_ITEMS_BYTES_MAX = SEGMENTS_MAX * SEGMENT_BYTES;
 /** Segments reserved for compaction, which needs a free segment in order to free others. */
 const SEGMENTS_RESERVED = 64;
@@ -165,7 +169,7 @@ export class SegmentStore {
     return this.layout.expiryMs(segment);
   }
 
-  /** Fills all fields of the view except the hash. */
+  /** Fills all fields of `into` except the hash. */
   view(position: number, into: Item): void {
     into.position = position;
     if (position >= LARGE_FROM) {
@@ -186,7 +190,10 @@ export class SegmentStore {
     (this.segments[position >>> SEGMENT_BITS] as Segment).countRead(position & OFFSET_MASK);
   }
 
-  /** Deletes an item that was removed from the index. Its bytes stay until its segment is freed, or its last view ends. */
+  /**
+   * Deletes an item that was removed from the index. A small item's bytes stay until its segment is freed. A large
+   * item's bytes stay as long as a frozen view needs them.
+   */
   delete(position: number): void {
     if (position >= LARGE_FROM) return this.large.remove(position - LARGE_FROM);
     const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
@@ -569,11 +576,12 @@ const FORM_SHIFT = 6;
 /** In a two-byte value length, this bit means that a type byte follows. */
 const HAS_TYPE = 0x4000;
 
-/** The length of the version field for each form. */
+/** The length of an item's version field in each of its four encodings, which are called forms (see `Segment`). */
 const FORM_BYTES = [2, 3, 4, 7] as const;
 /**
- * A version difference fits into 2, 3 or 4 bytes if it is within these limits. The limit is also added to the
- * difference as a bias, so that the stored number isn't negative.
+ * An item's version is stored as its difference from the version of the segment's first item. The difference fits into
+ * 2, 3 or 4 bytes if it is within these limits. The limit is also added to the difference as a bias, so that the stored
+ * number isn't negative.
  */
 const BIAS_2 = 2 ** 15;
 const BIAS_3 = 2 ** 23;
@@ -854,7 +862,7 @@ export class ItemLayout {
   }
 }
 
-/** Fills all fields of the view except the hash, which isn't stored. */
+/** Fills all fields of `into` except the hash, which isn't stored. */
 function viewItem(segment: Segment, offset: number, layout: ItemLayout, into: Item): void {
   const { bytes, start } = segment;
   into.version = segment.versionAt(offset);

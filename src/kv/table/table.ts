@@ -5,7 +5,10 @@
 import type { Item } from './item.js';
 import type { Forest } from './tree.js';
 
-/** Refers to one version of one item without its key. After a hand-over, it may in very rare cases match two items. */
+/**
+ * Identifies one version of one item without using its key. In very rare cases it matches two items, because an item
+ * that was handed over from another shard may have the same hash and version as an item that was already here.
+ */
 export interface ItemRef {
   readonly hash: number;
   readonly version: number;
@@ -15,7 +18,9 @@ export interface ItemRef {
 export interface FrozenItems {
   /** Fills `into` with the next item; false at the end. */
   next(into: Item): boolean;
-  /** The fraction of the view's bytes that are garbage in the table, and kept only for the view. Roughly 0 to 1. */
+  /**
+   * The fraction of the view's bytes that the table no longer needs and keeps only for frozen views. Roughly 0 to 1.
+   */
   readonly garbageShare: number;
   /** Closes the view, and frees the memory that it pinned. Not needed after the last item has been read. */
   release(): void;
@@ -64,8 +69,8 @@ export interface Table {
    */
   prefetch(hashes: readonly number[], count: number): void;
   /**
-   * Finds an item by hash and version, and fills `into`. `isWanted` is called with each match in `into`. At that point,
-   * only the length of a cold value is loaded.
+   * Finds an item by hash and version, and fills `into`. Each match is first put in `into`, and `isWanted` is called to
+   * accept or skip it. During that call, a cold (on-disk) value has only its length set.
    */
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean;
   /**
@@ -111,7 +116,10 @@ export interface Table {
   clear(): void;
   /** Frees all memory, and cuts off all frozen views. The table must not be used again. */
   close(): void;
-  /** Counts a read of the item that `find` has just found, up to 3. An item that is overwritten keeps its count. */
+  /**
+   * Increments the read count of the item that `find` has just found. The count stops at 3. An item that is overwritten
+   * keeps its count.
+   */
   countRead(item: Item): void;
   /**
    * Visits items in order of hash and then version, starting at `fromHash`. Fills `into` and calls `visit` for each
@@ -144,7 +152,7 @@ export interface Table {
    * do. Doesn't change any item.
    */
   maintain(itemsMax: number): boolean;
-  /** Like `maintain`, but leaves the memory shared by all tables alone. */
+  /** Like `maintain`, but doesn't touch the memory that all tables share. */
   compact(itemsMax: number): boolean;
   /** Whether `maintain` has started compacting this table and hasn't finished. */
   readonly isCompacting: boolean;

@@ -1,12 +1,15 @@
 /**
- * Finds the edits that turn one version of a tree into a later one. The versions share the pages that haven't changed, so the work
- * depends on the number of changed pages, and not on the size of the tree.
+ * Finds the edits that turn one version of a tree into a later one. The versions share the pages that haven't changed,
+ * so the work depends on the number of changed pages, and not on the size of the tree.
  */
 import { NO_BLOCK } from './blocks.js';
 import { Column, emptyRecordView, Page, type RecordView } from './pages.js';
 import { compareRecord, TreeReader, type Tree } from './tree.js';
 
-/** Receives the edits in ascending order. Each rank refers to the tree after all earlier edits have been applied. */
+/**
+ * Receives the edits in ascending order. A rank is a record's position in the tree, after all earlier edits have been
+ * applied.
+ */
 export interface TreeEdits {
   remove(rank: number, count: number): void;
   insert(rank: number, record: RecordView): void;

@@ -4,8 +4,9 @@
  * A tree is a sequence of records, which are byte strings, addressed by rank. In a sorted tree the caller keeps them in
  * ascending byte order, and can search for them. `clone` takes constant time, since pages are shared until they change.
  *
- * Each branch stores the count, the charge and the digest sums of each subtree, so whole subtrees can be removed
- * without reading their records. These totals depend only on the records, never on how they are divided into pages.
+ * Each branch stores totals for each subtree: the number of records, their charge against the memory limit, and the
+ * sums of their digests (hashes). Whole subtrees can therefore be removed without reading their records. These totals
+ * depend only on the records, never on how they are divided into pages.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';
@@ -33,9 +34,9 @@ const MERGED_FILL_MAX = 0.9;
 const FEW_RECORDS = 8;
 
 /**
- * A record's charge against the memory limit. It covers the record's cell. In a sorted tree, whose pages are only about
- * two-thirds full, it also covers a share of the free space. The charge affects command results, so changing it
- * requires a new cluster version.
+ * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page). In a sorted tree,
+ * whose pages are only about two-thirds full, it also covers a share of the free space. The charge affects command
+ * results, so changing it requires a new cluster version.
  */
 export function chargeOfRecord(length: number, isSorted: boolean): number {
   if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
@@ -43,9 +44,9 @@ export function chargeOfRecord(length: number, isSorted: boolean): number {
 }
 
 /**
- * The count, charge and digest sums of a sequence of records. `sumA` and `sumB` add up the two lanes of their digests.
- * For unsorted records, `sumB` also includes each record's rank times its first lane, so that the sum depends on their
- * order.
+ * The count, charge and digest sums of a sequence of records. A record's digest has two 32-bit words, `a` and `b`,
+ * which `sumA` and `sumB` add up. For unsorted records, `sumB` also includes each record's rank times its `a`, so that
+ * the sum depends on their order.
  */
 export class Summary {
   count = 0;
@@ -97,7 +98,8 @@ function pageAt(level: number): Page {
 export class Tree extends Summary {
   root = NO_BLOCK;
   /**
-   * Bytes of pages that were copied while a frozen view may have needed them. The table reads and resets this count.
+   * Bytes of pages that were copied while a frozen (point-in-time) view of the table may have needed the originals. The
+   * table reads and resets this count.
    */
   copiedBytes = 0;
 
@@ -523,7 +525,8 @@ function firstRecordBelow(number: number): RecordView {
 const NO_TREE = new Tree(false);
 
 /**
- * Drops the references to the bytes that trees last used, which would keep a dropped arena or a log entry in memory.
+ * Clears the scratch objects that all trees share. They still point to the last bytes used, and could otherwise keep an
+ * unused arena or log entry in memory.
  */
 export function forgetPages(): void {
   for (const page of [...path, left, right, probed]) page.close();

@@ -30,7 +30,7 @@ export class Footprint implements LockSet {
   isRead = false;
   /** Whether the request may also use keys that it doesn't name, as a script can. */
   isUncertain = false;
-  /** The first key whose lock `isWanted` returned true for, or null if there is none. */
+  /** The request's first key for which `isWanted(lock)` returned true, or null if there is none. */
   wantedKey: Uint8Array | null = null;
   private isWanted: ((lock: number) => boolean) | null = null;
   private hasher!: KeyHasher;

@@ -1,8 +1,9 @@
 /**
- * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). The request runs
- * on a scratch state that holds all of its keys. Its keys from other shards are called *guests*. Large collections are
- * shared with the scratch state instead of being copied. Afterward, the shard stores its own changed keys, and returns
- * the changed guests in the result. Each changed key gets one event.
+ * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). One shard runs
+ * the request, on a scratch state that holds all of the request's keys. The keys that belong to other shards are called
+ * *guests*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard stores
+ * its own changed keys, and returns the changed guests in the result. Each changed key gets one event in the change
+ * feed.
  */
 import { appendCommand, ByteWriter, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -37,8 +38,8 @@ interface ScratchKey {
 class ScratchKeys extends ChangeFeed implements KeyGuard {
   readonly keys = new Map<string, ScratchKey>();
   /**
-   * Which keys are being loaded into the scratch state, or null once loading has finished. While loading, every key
-   * that is used is added to the request's keys.
+   * Which keys are being loaded into the scratch state, or null once loading has finished. During loading, every key
+   * that is looked up in the scratch state is added to `keys`.
    */
   loads: 'guests' | 'own' | null = 'guests';
 
@@ -79,7 +80,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 }
 
-/** Runs the part or the single request at `c.reader`'s position. */
+/** Runs what is at `c.reader`'s position: a single request, or a *part* (a list of requests for one shard). */
 export interface NestedRunners {
   part(c: CommandContext): Pausable<boolean>;
   request(c: CommandContext): Pausable<void>;
@@ -166,7 +167,7 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   }
 }
 
-/** Stores the shard's own changed keys. Returns a part that writes the changed guests in their shards. */
+/** Stores the shard's own changed keys. Returns the requests that write the changed guests in their shards. */
 function* storeChanges(
   c: CommandContext,
   inner: CommandContext,

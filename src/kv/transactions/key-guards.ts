@@ -1,7 +1,7 @@
 /**
  * The checks that a request in a cross-shard transaction runs before it uses a key (`CommandContext.guard`). A *part*
- * is the share of the transaction that one shard runs. It runs twice: once when it is prepared, and again after the
- * commit.
+ * is the share of the transaction that one shard runs. Each part runs twice: once when it is prepared, and again after
+ * the commit.
  */
 import { copyBytes, PlacementHint } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -55,8 +55,8 @@ export class LockCollector implements KeyGuard {
 }
 
 /**
- * The guard for a read that takes no locks. It also records when the first of the read's keys expires, since expiry
- * creates no event.
+ * The guard for a read that takes no locks. It also records the earliest expiry time of the keys that are read. The
+ * read is later validated against the change feed, which has no event for the moment when a key expires.
  */
 export class ReadCollector extends LockCollector {
   untilMs = Number.MAX_SAFE_INTEGER;

@@ -2,10 +2,10 @@
  * The ops that a shard runs in a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). See
  * encoding/transaction-encoding.ts for their encoding and results.
  *
- * A prepared part runs twice. `prepare` runs it and rolls it back, and it runs again once the transaction commits.
- * Invariant: the second run does exactly what the first run did. The part's keys stay locked in between, and both runs
- * get the same time and random numbers. The second run ignores limits, so the first run is rejected if any limit
- * affects it.
+ * A part is the share of a transaction that one shard runs. A prepared part runs twice: `prepare` runs it and rolls it
+ * back, and it runs again once the transaction commits. Invariant: the second run does exactly what the first run did.
+ * The part's keys stay locked in between, and both runs get the same time and random numbers. The second run ignores
+ * limits, so the first run is rejected if any limit affects it.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -51,8 +51,8 @@ const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
 /**
- * The budget for a part's second run, in steps and in bytes. Both runs cost about the same, and this is several times
- * the first run's budget, so it leaves a wide margin.
+ * The budget for a part's second run, in steps and in bytes. It is several times the first run's budget, which leaves a
+ * wide margin because both runs cost about the same.
  */
 const SECOND_RUN_BUDGET = 2 ** 30 - 1;
 
@@ -163,8 +163,8 @@ export class PartRunner {
   }
 
   /**
-   * Runs a read's part without taking locks. The result is the part's failure, or `array(2) [the part's result, the
-   * encoded ReadStamp]`.
+   * Runs a part of a read-only transaction without taking locks. The result is the part's failure, or `array(2) [the
+   * part's result, the encoded ReadStamp]`.
    */
   *read(): Pausable<void> {
     const { c, state } = this;
@@ -288,7 +288,8 @@ export class PartRunner {
       if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
-      // Even a read has to store its keys from other shards, but only in the scratch state (guests.ts).
+      // A request with keys in several shards runs on a scratch state, which has its own context (guests.ts). Even a
+      // read may write there, because the other shards' keys have to be copied in first.
       c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;

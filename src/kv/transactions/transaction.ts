@@ -44,8 +44,9 @@ export function* runTransaction(
   let watched = reader.u32();
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
-  // A writer token, if present, must be that of the writer that is exempt from read-only mode. The second run of a
-  // cross-shard transaction (`ignoresLimits`) skips this check, since its first run passed it.
+  // A read-only shard can exempt one writer, such as an import, which identifies itself with a token. Any other token
+  // counts as a changed watched key. A cross-shard transaction runs at prepare and again at commit (`ignoresLimits`).
+  // The second run skips this check, since the first run passed it.
   let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
   for (let left = watched; left > 0; left--) {
     if (!hasWatchedVersion(c)) isUnchanged = false;

@@ -1,8 +1,9 @@
 /**
  * What all data types except strings have in common (docs/decisions/0104-collections.md).
  *
- * A type is a `ValueType` and a subclass of `Collection`, which turns its elements into records. The table, checkpoints, the
- * state hash and the undo journal see only records, and commands see only the subclass.
+ * Each type has two parts: a `ValueType` object and a subclass of `Collection`. The subclass encodes the elements as
+ * byte strings, called records. The table, checkpoints, the state hash and the undo journal see only records, and
+ * commands see only the subclass.
  */
 import { ByteWriter, EMPTY_BYTES, type CollectionType, type Element } from '../../base/index.js';
 import type { StoredItem } from '../table/item.js';
@@ -15,11 +16,11 @@ export interface ValueType<C extends Collection = Collection> {
   readonly code: number;
   /** What TYPE replies. */
   readonly name: CollectionType;
-  /** The large form of a collection consists of one or more trees. This lists whether each tree is sorted. */
+  /** A collection in the large form stores its records in one or more trees. This lists whether each tree is sorted. */
   readonly trees: readonly boolean[];
   /**
-   * Whether a new collection starts in the packed form (records.ts). Once converted to the large form, it is never
-   * packed again.
+   * Whether a new collection starts in the packed form, with all records in one byte string (records.ts). Once
+   * converted to the large form, it is never packed again.
    */
   readonly canPack: boolean;
   create(): C;

@@ -1,4 +1,7 @@
-/** Reads a stored collection in portable pieces (base/elements.ts), and retains one version of it during the read. */
+/**
+ * Reads a stored collection piece by piece, in the portable format that is used for copying (base/elements.ts). One
+ * version of the collection is retained during the read.
+ */
 import { copyBytes, equalBytes, must, PieceWriter } from '../../base/index.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { WorkBudget } from '../work-budget.js';

@@ -1,11 +1,11 @@
-/** Lists. Each element is one record, in both forms. */
+/** Lists. Each element is stored as one record, in both the packed form and the large form (collection.ts). */
 import type { Element } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';
 import { stepsForBytes, type Pausable } from '../work-budget.js';
 import { Collection, type ValueType } from './collection.js';
 import { PAGE_STEPS } from './records.js';
 
-/** Copying an element to a new tree costs about this many steps. */
+/** Copying an element to a new tree costs about this many steps of the request's work budget. */
 const COPY_STEPS = 16;
 
 export const LIST: ValueType<List> = {

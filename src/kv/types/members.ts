@@ -1,6 +1,7 @@
 /**
  * Hashes and sets, and the base class that they share with sorted sets. All three types hold distinct members that each
- * have a value. In a set, the value is empty.
+ * have a value. In a set, the value is empty. A small collection is packed into one byte string, and a large one is
+ * stored in a tree (records.ts). Each member is one record:
  *
  *   packed:   length | member | value               in the order in which they were added
  *   tree:     u32 hash | length | member | value    sorted, so a member's hash is a scan cursor that is valid on every replica
@@ -17,7 +18,7 @@ const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
 export const ABSENT = -1;
 
-/** A collection of distinct members. The ranks that `read` takes don't follow any meaningful order. */
+/** A collection of distinct members. A member's rank is its position in storage, which has no meaningful order. */
 export abstract class Members extends Collection {
   /**
    * The current member and its value, as set by the last `read` or `find`. Valid until the collection changes or the

@@ -4,7 +4,9 @@
  *
  *   packed value:  (length | record)…      length: one byte below 128, else two with the top bit set
  *
- * The limits and the charged steps affect command results, so changing them requires a new cluster version.
+ * A record's rank is its position, counted from 0. Costs are in steps, the unit of a request's work budget
+ * (kv/work-budget.ts). The limits and the costs affect command results, so changing them requires a new cluster
+ * version.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';
@@ -14,12 +16,14 @@ import { stepsForBytes, type WorkBudget } from '../work-budget.js';
 export const PACKED_COUNT_MAX = 128;
 export const PACKED_BYTES_MAX = 4096;
 
-/** The costs of reading an adjacent record and of reading any other record. */
+/** The cost of reading a tree's record next to the one that was read last. Reading any other costs `SEEK_STEPS`. */
 const NEXT_STEPS = 3;
 const SEEK_STEPS = 25;
 const SEARCH_STEPS = 50;
 const EDIT_STEPS = 40;
-/** The cost of rehashing a page, which is needed after editing the middle of a list or removing a long range. */
+/**
+ * The cost of recomputing the checksums of a tree page, after editing the middle of a list or removing a long range.
+ */
 export const PAGE_STEPS = 300;
 const SHORT_RANGE_MAX = 8;
 

@@ -1,6 +1,6 @@
 /**
- * Sorted sets. The packed form and the first tree hold `score | member` records in ascending order. The second tree
- * maps members to their scores (members.ts).
+ * Sorted sets. A small set is packed into one sequence of `score | member` records in ascending order. A larger set has
+ * two trees. The first holds the same records, and the second maps members to their scores (members.ts).
  *
  * A score is stored as a big-endian double with its sign bit flipped. If it is negative, all other bits are flipped
  * too. The bytes then sort in numeric order. Negative zero is stored as zero.
@@ -47,7 +47,10 @@ export const SORTED_SET: ValueType<SortedSet> = {
   create: () => new SortedSet(SORTED_SET),
 };
 
-/** An index is a position in score order. A rank, as in `Members`, is a position in scan order. */
+/**
+ * An index is a position in score order. A rank, as in `Members`, is a position in the order that ZSCAN uses, and not
+ * what ZRANK returns.
+ */
 export class SortedSet extends Members {
   override get encoding(): string {
     return this.isPacked ? 'listpack' : 'skiplist';

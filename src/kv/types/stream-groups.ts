@@ -1,7 +1,8 @@
 /**
  * A stream's consumer groups, stored as records in its sorted tree (stream.ts). Groups and consumers are identified by
- * numbers to keep the records short. All records that a group owns form one contiguous range. Counts aren't stored,
- * since each count is the difference between two ranks. Fields marked as wide use nine bytes per number (stream-id.ts).
+ * numbers to keep the records short. All records that a group owns form one contiguous range. A record's rank is its
+ * position in the tree, so the number of consumers or pending entries is the difference between two ranks and isn't
+ * stored. Fields marked as wide use nine bytes per number (stream-id.ts).
  *
  *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide)
  *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide)
@@ -26,7 +27,7 @@ const CONTENT_TAG = 2;
 const Section = { consumers: 0, names: 1, pending: 2, owned: 3, end: 4 } as const;
 /** The stream's head record has rank 0, and the groups follow it. */
 const FIRST_GROUP_RANK = 1;
-/** The cost of creating the objects for one record. */
+/** The cost of creating the objects for one record, in steps of the request's `WorkBudget`. */
 const DECODE_STEPS = 20;
 
 // `Group`, `Consumer` and `Pending` objects are copies of records. A change takes effect when the object is passed to a

@@ -18,7 +18,7 @@ const ZERO = 0x30;
 const DASH = 0x2d;
 const PLUS = 0x2b;
 
-/** The longest number in a record, and the longest ID as text. */
+/** The maximum size in bytes of an encoded number, and of an ID as text. */
 export const NUMBER_BYTES_MAX = 9;
 export const ID_TEXT_BYTES_MAX = 41;
 

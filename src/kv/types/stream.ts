@@ -1,7 +1,7 @@
 /**
- * Streams (docs/decisions/0109-streams.md). The first tree holds the entries in ID order. The second tree is sorted and
- * holds the head, followed by the consumer groups (stream-groups.ts). See stream-id.ts for how numbers and IDs are
- * encoded.
+ * Streams (docs/decisions/0109-streams.md). A stream is stored in two trees. The first holds the entries in ID order.
+ * The second is a sorted tree that holds a metadata record called the head, followed by the consumer groups
+ * (stream-groups.ts). See stream-id.ts for how numbers and IDs are encoded.
  *
  *   entry:  ID | (length | field | length | value)…
  *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
@@ -27,7 +27,8 @@ import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream
 export const STREAM: ValueType<Stream> = {
   code: 5,
   name: 'stream',
-  // Entries are only appended, so they fill their pages like list elements and are charged at the same low rate.
+  // Entries are only appended, so they fill their pages completely, like list elements. They therefore count toward the
+  // memory limit at the lower rate of an unsorted tree.
   trees: [false, true],
   canPack: false,
   create: () => new Stream(STREAM),
@@ -36,7 +37,7 @@ export const STREAM: ValueType<Stream> = {
 const HEAD_TAG = 0;
 const ZERO_ID = new StreamId();
 
-/** An index is the position of an entry, from 0 to `size`. */
+/** In this class, `index` means an entry's position in the stream, from 0 to `size`. */
 export class Stream extends Collection {
   /** The ID of the last entry that was ever added, unless XSETID has changed it. */
   readonly lastId = new StreamId();
@@ -185,7 +186,7 @@ export class Stream extends Collection {
     return this.nextNumber - 1;
   }
 
-  // The portable form (base/elements.ts).
+  // Conversion to and from the portable form in which collections are copied (base/elements.ts).
 
   override *elementsFrom(index: number): Generator<Element, void> {
     const { groups, size } = this;

@@ -139,7 +139,10 @@ export class CallLogins {
     });
   }
 
-  /** Creates the session for an HTTP API request. `controlAt` calls another node without checking permissions. */
+  /**
+   * Creates the session for an HTTP API request. `controlAt` returns a handler that calls another node. That handler
+   * checks no permissions, so the session adds the check.
+   */
   sessionFor(
     caller: Caller,
     authorization: string,

@@ -20,8 +20,8 @@ const onKeys = (action: Action): CallPermission => ({ action, isChange: false, t
 const toChange = (action: Action): CallPermission => ({ action, isChange: true });
 
 /**
- * Settings that only a user who manages access may change: those that control access, auditing, or which prefixes
- * appear in metrics. Prefix rules are included too, because they can delete keys.
+ * Changing these settings requires the permission to manage access. They control access, auditing, and which key
+ * prefixes appear in metrics. Prefix rules are included too, because they can delete keys.
  */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
@@ -63,7 +63,8 @@ const PERMISSIONS: {
     if (name === 'readOnly.copiedUpTo') return toRead(ACTIONS.changeSettings);
     return toChange(ACCESS_SETTING.test(name) ? ACTIONS.changeAccess : ACTIONS.changeSettings);
   },
-  // Needs the same permission as a prefix rule, because a placement also affects eviction and memory shares.
+  // A placement keeps all keys of a prefix or database in one shard. Changing one needs the same permission as changing
+  // a prefix rule, because it also affects eviction and how memory is divided among shards.
   place: ({ action }) => (action === 'list' ? toRead(ACTIONS.status) : toChange(ACTIONS.changeAccess)),
   upgrade: ({ action }) => (action === 'status' ? toRead(ACTIONS.status) : toChange(ACTIONS.upgrade)),
   manage: ({ action }) =>

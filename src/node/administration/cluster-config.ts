@@ -65,7 +65,7 @@ export function answerConfig(
 function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['settings'][number] {
   const { accepts, help, fallback } = CLUSTER_SETTINGS[name];
   const kept = state.settings.find((setting) => setting.name === name);
-  // The default number of replicas was chosen when the cluster was created.
+  // `replicas` has no fixed default. It defaults to the number that was chosen when the cluster was created.
   const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
   return { name, value, isDefault: kept === undefined, accepts, help };
 }

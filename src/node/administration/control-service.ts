@@ -214,8 +214,8 @@ function storeUsers(
  *
  * If the node that creates the cluster crashes before it has sent that state to the others, the meta group has no
  * quorum to let them join. After its restart, that node therefore sends the state directly, but only to the same
- * processes that it created the cluster with. This is safe because they were never members, so they can't have
- * forgotten a vote.
+ * processes that it created the cluster with. This is safe because those processes haven't taken part in Raft yet, so
+ * they can't have forgotten a vote.
  */
 function missedInitialState(
   state: MetaState,

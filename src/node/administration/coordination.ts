@@ -26,7 +26,7 @@ import type { NodeCalls } from '../cluster/node-calls.js';
 import { settingsOfShard } from '../replicas/shard-settings.js';
 import { Orders, type OrdersDeps } from './orders.js';
 
-/** Timeout for an order. It is longer than a group's leader takes to execute one. */
+/** How long the coordinator waits for a group's leader to execute an order. This is longer than execution takes. */
 const ORDER_MS = 5_000;
 /**
  * How long a learner may take to catch up with its leader's applied index. This wait and the membership change that
@@ -35,7 +35,7 @@ const ORDER_MS = 5_000;
 const APPLY_MS = 1_000;
 const APPLY_CALL_MS = 1_500;
 const USAGE_MS = 3_000;
-/** Responses that arrive within this window trigger a single poll. */
+/** `wake` polls the coordinator after this delay, so that all calls during the delay cause only one poll. */
 const WAKE_MS = 5;
 
 export const NOT_COORDINATOR: Refusal = {

@@ -1,6 +1,7 @@
 /**
- * Handles split, merge and slot move requests on the coordinator, and describes hand-overs. The source shard's leader
- * reports how its keys are distributed over its slots, which determines the split point and the estimates.
+ * Handles split, merge and slot move requests on the coordinator, and describes the resulting hand-overs (transfers of
+ * keys between shards). The source shard's leader reports how its keys are distributed over its slots, which determines
+ * the split point and the estimates.
  */
 import {
   containsSlots,
@@ -139,8 +140,8 @@ function separationOf(
 ): Refusal | null {
   const owned = must(shardWithId(state, source), 'the source');
   if (isForced || containsSlots(slots, owned)) return null;
-  // The hand-over divides the shard into the slots that move and the slots that stay. Testing either part finds the
-  // same links.
+  // A separated link has keys both in the slots that move and in the slots that stay, so it is enough to test the slots
+  // that move.
   const link = widestLink(separatedLinks(links, placementsOf(state), slots));
   return link === undefined ? null : { code: 'REFUSED', message: separationText(link, source) };
 }

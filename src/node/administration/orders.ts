@@ -62,7 +62,10 @@ export interface OrdersDeps {
     learner: ReplicaId,
     done: (problem: string | null) => void,
   ) => void;
-  /** Replaces a replica whose group lost its quorum with a successor that continues alone. See `Lifecycle.succeed`. */
+  /**
+   * After a group loses its quorum, replaces its replica here with a successor that continues alone. See
+   * `Lifecycle.succeed`.
+   */
   readonly succeed: (replica: Replica, successor: Successor, done: (isMade: boolean) => void) => void;
   /** Counts orders that were rejected because of their cluster id, term or configuration version. */
   readonly fenced: (kind: 'wrong_cluster' | 'stale_coordinator' | 'wrong_configuration_version') => Counter;
@@ -153,9 +156,9 @@ export class Orders {
    * Promotes learners and removes replicas in one change.
    *
    * A learner that has halted (its state machine threw) still acknowledges entries, so it looks healthy
-   * (docs/decisions/0073-apply-failures.md). Once promoted, such a replica can be rebuilt only if this leader stays in
-   * the group and the group can spare a voter. Unless both are true, each learner must first prove that it applies the
-   * log.
+   * (docs/decisions/0073-apply-failures.md). Promoting it is harmless only if it can be rebuilt from a healthy replica
+   * afterward. For that, this leader must stay in the group, and the group must have at least three voters. So if a
+   * shard's change replaces replicas and either condition fails, each learner must first prove that it applies the log.
    */
   private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { promote, remove } = order;
@@ -229,8 +232,8 @@ export class Orders {
     if (leaderNode !== 0 && leaderNode !== this.deps.nodeId && !this.deps.host.isNodeDown(leaderNode))
       return `node ${leaderNode} is the group's leader and is reachable`;
     const { groups } = this.deps.store.recovered;
-    // Corrupt records are truncated when the store is opened, so a replica that was already suspect at startup is
-    // usable.
+    // A suspect replica may have lost or corrupted data. If it was already suspect at startup, it is still usable,
+    // because opening the store truncated its corrupt records.
     const wasSuspect = groups.some((found) => found.group === group && found.suspect !== null);
     return suspect === null || wasSuspect
       ? null
@@ -272,8 +275,8 @@ export class Orders {
    * Transfers leadership to a replica that stays in the group. If the transfer fails after it has paused writes, the
    * error is `TARGET_TOO_SLOW`. Any other error means that writes weren't paused.
    *
-   * An order that arrives after its replica move has finished must not pause writes. Such an order is recognized by its
-   * older configuration version.
+   * The order is one step in moving a replica to another node. If it arrives after that move has finished, it must not
+   * pause writes. Such an order is recognized by its older configuration version.
    */
   private transferLeader(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { remove, pauseMsMax, expectedVersion } = order;
@@ -313,7 +316,8 @@ export class Orders {
           refusal: stream?.refusal ?? '',
         };
       });
-    // A quiesced group would send nothing to learners that still need to catch up.
+    // An idle group stops its heartbeats (it quiesces), and would then send nothing to learners that still need to
+    // catch up.
     if (learners.some(({ isReplicating, entriesBehind }) => !isReplicating || entriesBehind > 0))
       replica.quiescence.wake(false);
     const members = asMembers(configuration);
@@ -361,8 +365,8 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 
 /**
  * Returns null if the order's replica ids and configuration version are plausible next values for the group. Accepting
- * a far higher number would use up all the numbers in between. Recovering a group does skip some numbers, but stays
- * within the jump that nodes accept from each other (docs/decisions/0035-term-jumps.md).
+ * a far higher number would use up all the numbers in between. Recovering a group does skip some numbers, but few
+ * enough that other nodes still accept the new values (docs/decisions/0035-term-jumps.md).
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

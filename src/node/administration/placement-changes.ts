@@ -1,7 +1,8 @@
 /**
- * Adds and removes key placements on the meta group's leader (docs/decisions/0105-key-placement.md). A new placement
- * goes to the shard that already has the most of its keys. A hand-over then moves the remaining keys
- * (docs/decisions/0110-hand-over.md), and the call waits for it.
+ * Adds and removes placements, which keep all keys of a prefix or database in one shard
+ * (docs/decisions/0105-key-placement.md). The changes run on the meta group's leader. A new placement goes to the shard
+ * that already has the most of its keys. A hand-over then moves the remaining keys (docs/decisions/0110-hand-over.md),
+ * and the call waits for it.
  */
 import {
   ByteReader,
@@ -182,8 +183,8 @@ export class PlacementChanges {
     const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
-    // `count` counts the keys that would leave each shard. No shard owns the slot `NO_HOME`, so that includes all of
-    // the new placement's keys.
+    // `count` counts the keys that would leave each shard. To have it count all of the new placement's keys, assign
+    // them to the slot `NO_HOME`, which no shard owns.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
       placeIn(homeAmong(counts, current).range),
     );

@@ -38,7 +38,7 @@ export interface SelfDrainDeps {
 export class SelfDrain {
   private notBeforeMs: MonoMs = 0;
   /**
-   * The time since which this node has needed a drain and all other nodes have been healthy. Null if either condition
+   * Since when both of these have been true: this node needs a drain, and all other nodes are healthy. Null if either
    * is false.
    */
   private removableSinceMs: MonoMs | null = null;
@@ -99,7 +99,8 @@ export interface SelfRemovalDeps {
 }
 
 /**
- * Removes this node from its cluster, like `quorate node remove`, after its server was restarted with fewer processes.
+ * Removes this node from its cluster, like `quorate node remove`. Each process of a server is a node, so some nodes
+ * must leave when the server is restarted with fewer processes.
  */
 export class SelfRemoval {
   private notBeforeMs: MonoMs = 0;

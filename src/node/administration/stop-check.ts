@@ -28,7 +28,7 @@ export interface StopCheckDeps {
   readonly controlClient: ControlClient;
 }
 
-/** Handles the `canStop` control call. A server's processes stop together, so they are checked together. */
+/** Handles the `canStop` control call. Nodes with the same machine label are assumed to stop together. */
 export function answerCanStop(deps: StopCheckDeps, node: NodeId, reply: Answered<'canStop'>): void {
   const { nodes, profiles } = deps.view.state;
   const members = nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);

@@ -112,8 +112,9 @@ export class BackupService {
   }
 
   /**
-   * Records an archive's progress. An empty `id` means that the archiver hasn't taken a cut yet. Such a report never
-   * replaces an existing record, because an archiver that keeps restarting must not look up to date.
+   * Records an archive's progress. An empty `id` means that the archiver hasn't taken its first cut (a consistent
+   * restore point across all shards). Such a report never replaces an existing record, because an archiver that keeps
+   * restarting must not look up to date.
    */
   recordCut({ id, target, cutMs }: ArchivedCut, reply: Answered<'archiveProgress'>): void {
     const known = archivedCutOf(this.deps.view.state);

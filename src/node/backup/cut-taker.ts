@@ -72,9 +72,9 @@ export class CutTaker {
   /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * Shards that a merge has emptied, but that the next attempt must query. The last attempt found that each is the home
-   * of a prepared transaction (the shard that stores its commit record). Other emptied shards aren't queried, because
-   * they may be unavailable.
+   * A transaction's home is the shard that stores its commit record. A cut normally skips shards that a merge has
+   * emptied, because they may be unavailable. If it skipped the home of a prepared transaction, the attempt fails and
+   * lists the homes here, so that the next attempt queries them too.
    */
   private mergedHomes: readonly GroupId[] = [];
 
@@ -124,8 +124,9 @@ export class CutTaker {
   }
 
   /**
-   * Returns a failure if the home shard of a prepared transaction wasn't queried. A home shard that was retired before
-   * the cut isn't needed. It had no commit records left, so its transactions count as aborted.
+   * Returns a failure if the home shard of a prepared transaction wasn't queried. A home shard that was merged and then
+   * deleted before the cut isn't needed. It had no commit records left when it was deleted, so any transaction that is
+   * still waiting for it counts as aborted.
    */
   private missingHome({ shards }: Round, before: MetaState): ControlFailure | null {
     const homes = new Set([...shards.values()].flatMap((shard) => shard.homes));

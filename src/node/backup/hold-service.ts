@@ -1,6 +1,7 @@
 /**
- * Manages holds. A hold is an entry in the meta group with which a running restore blocks hand-overs. Holds whose
- * restore command has died are removed. Runs on the meta group's leader (docs/decisions/0115-changing-shards.md).
+ * Manages holds. A running restore takes a hold to block hand-overs (transfers of keys between shards). The hold is
+ * stored in the meta group's state. Holds whose restore command has died are removed. Runs on the meta group's leader
+ * (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP } from '../../base/index.js';
 import {

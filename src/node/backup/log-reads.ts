@@ -61,7 +61,8 @@ export class LogReads {
         { code: 'INVALID_ARGUMENT', message: 'there are no entries between these positions' },
         null,
       );
-    // After `shard recover`, the entry at `until` may be lost permanently, so don't wait for the leader to reach it.
+    // After `shard recover`, the entry at `until` may be lost permanently. If a leader of a later term lacks that
+    // entry, report it as gone instead of reporting that the replica is behind.
     const isLost = replica.serves && raft.term > until.term && raft.termAt(until.index) !== until.term;
     if (replica.appliedIndex < until.index && !isLost)
       return reply({ code: 'UNAVAILABLE', message: `shard ${group} is behind on node ${host.nodeId}` }, null);

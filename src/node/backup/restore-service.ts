@@ -151,7 +151,8 @@ export class RestoreService {
   }
 
   /**
-   * Runs a step if this node is still the meta group's leader. A different leader would have to check the record again.
+   * Runs a step if this node is still the meta group's leader. The step is never forwarded to a new leader, because the
+   * restore record may have changed since this node checked it.
    */
   private atLeader(step: MetaClient['read'], failed: Done, next: (state: MetaState) => void): void {
     const { host, view } = this.deps;
@@ -330,8 +331,8 @@ function encodeRecord(
 }
 
 /**
- * Sums a batch's results. Each written key counts as 1. A piece of a large collection returns its own number, which is
- * added as is.
+ * Sums a batch's results. Each written key counts as 1. A piece of a large collection returns an integer, which is
+ * added as is: a key count, a staging version or `STAGING_LOST` (see `encodeStagePiece` and `encodeLoadPiece`).
  */
 function sumOfResults(result: ByteReader): number | ControlFailure {
   if (result.u8() !== Tag.array) return failureOf(result.u8());

@@ -12,8 +12,9 @@ export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
 /**
- * These two constants limit the last backup's age when `backup.ageMsMax` is `auto`. The first is the limit for an
- * unscheduled backup. The second is the lowest possible limit for a scheduled one.
+ * When `backup.ageMsMax` is `auto`, these decide the age at which the last backup is reported as overdue. The first is
+ * that age for an unscheduled backup. For a scheduled one, the age depends on the schedule, and the second constant is
+ * its minimum.
  */
 const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
 const SCHEDULED_AGE_MS_MIN = 600_000;
@@ -26,7 +27,7 @@ export function archivedCutOf(state: MetaState): ArchivedCut | null {
   return entryOf(state, ARCHIVE_ENTRY) as ArchivedCut | null;
 }
 
-/** Replaces the record of a restore that was finished or aborted. */
+/** What is stored in place of the `RestoreState` once a restore has finished or been aborted. */
 export interface EndedRestore {
   /** The id of the run that ended it. */
   readonly endedBy: string;

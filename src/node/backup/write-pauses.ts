@@ -1,6 +1,6 @@
 /**
- * A node's part in a cut: it pauses writes on the shards that it leads, and reports their positions
- * (docs/decisions/0117-cuts.md).
+ * Pauses writes on the shards that this node leads, and reports their log positions. The positions of all shards
+ * together form a *cut*: a consistent state that a backup can restore (docs/decisions/0117-cuts.md).
  */
 import {
   ByteWriter,

@@ -33,8 +33,9 @@ export class ClusterView {
   readonly hints = new LeaderHints();
   readonly reachability = new Reachability();
   /**
-   * The state that `update` rejected because it comes from a meta group recovery and lacks hand-overs that the current
-   * state has. Null if there is none. The next newer state resets this.
+   * A state that `update` rejected as incomplete, or null. Such a state comes from a meta group recovery. It lacks some
+   * of the hand-overs (transfers of keys between shards) that the current state records. The next newer state resets
+   * this.
    */
   incomplete: MetaState | null = null;
   private current: MetaState;
@@ -72,7 +73,8 @@ export class ClusterView {
 
   /**
    * Whether the message could be for a replica on this node. The group must be in the map, and the replica id must be
-   * close to the ids that the group has used, because accepting a far higher id would use up all the ids in between.
+   * close to the ids that the group has used. Replica ids only increase, so accepting a far higher one could leave none
+   * for later replicas.
    */
   isPossible(group: GroupId, { to, configurationVersion }: Message): boolean {
     const known = membersOf(this.current, group);
@@ -136,7 +138,10 @@ export class ClusterView {
     for (const shard of state.shards) add(shard.id, shard.replicas);
   }
 
-  /** For a shard's state machine: the positions within a log entry of the requests that an operator has skipped. */
+  /**
+   * Returns a function that tells a shard's state machine which requests in a log entry to skip, on an operator's
+   * orders. The requests are identified by their positions in the entry.
+   */
   skippedIn(group: GroupId): (index: LogIndex, term: Term) => readonly number[] {
     return (index, term) =>
       this.current.skipped

@@ -1,6 +1,7 @@
 /**
  * Looks up each shard's leader, for redirects, the CLUSTER command and the maps sent to clients. It has no state of its
- * own that could go stale: it reads the cluster view, the leader hints and the local replicas.
+ * own that could go stale: it reads the cluster view, the local replicas and the leader hints (each group's last known
+ * leader, learned through gossip).
  *
  * If a local replica knows the leader, that takes precedence. A hint from an earlier term than the replica's is
  * ignored. This node counts as the leader only once its replica is serving, so that clients aren't sent to a node that

@@ -38,8 +38,8 @@ const HINTS_MAX = 4096;
 const PERIODS_UNTIL_FIRST_REPORT = 40;
 
 /**
- * What a peer has been sent so far: its position in the leader hints, the map version, and the sequence numbers for
- * reachability and addresses.
+ * What a peer has been sent so far: the sequence number of the last leader hint, the map version, and the sequence
+ * numbers for reachability and addresses.
  */
 interface PeerState {
   readonly cursor: number;
@@ -65,8 +65,8 @@ export interface GossipDeps {
   /** Called when a leader hint changes, so that commands waiting for a leader can continue. */
   readonly onHints: () => void;
   /**
-   * Called when another node has a map from before the meta group's recovery, with hand-overs that the current map is
-   * missing.
+   * A meta group that lost its majority may have been recovered from an outdated replica. This is called when a peer's
+   * map from before that recovery has hand-overs (key moves between shards) that the current map is missing.
    */
   readonly onLostHandOvers: (older: MetaState) => void;
 }

@@ -71,8 +71,8 @@ export class MetaClient {
    * Adds an instance to the cluster as a node, or records its restart. The result has the node id.
    *
    * `fallback` returns the address of a node that can forward the call to the leader. It is used if this node knows of
-   * no leader, or if the previous attempt went to the known leader. A node that its peers reject gets no
-   * gossip, so it would otherwise keep calling a former leader forever.
+   * no leader. Otherwise, attempts alternate between the known leader and the fallback, because the known leader may be
+   * out of date: a node that its peers reject gets no gossip about new leaders.
    */
   register(instance: Instance, fallback: Fallback, done: Done): void {
     const { client, self } = this.deps;
@@ -196,13 +196,13 @@ function stateOf(replica: Replica): MetaState {
 
 // ---- meta history -----------------------------------------------------------------------------------------------
 //
-// Chooses between two meta group leaders (docs/decisions/0027-one-cluster-state.md). The group may have been recovered
-// twice, on nodes that didn't know about each other. That creates two histories, each with its own leader, and one of
-// them must be discarded. The history with the higher number wins. The number is part of the cluster map, so every node
-// can decide independently.
+// Chooses between two meta group leaders (docs/decisions/0027-one-cluster-state.md). After losing its majority, the
+// group may have been recovered twice, on nodes that didn't know about each other. That creates two histories, each
+// with its own leader, and one of them must be discarded. The history with the higher number wins. The number is part
+// of the cluster map, so every node can decide independently.
 //
-// A replica of the losing history makes no more decisions. Its node checks with the winner, and then deletes the
-// replica (replicas/lifecycle.ts).
+// A replica of the losing history makes no more decisions. Its node asks the winning leader for the group's members,
+// and deletes the replica if it isn't one of them (replicas/lifecycle.ts).
 
 /** Returns the local meta group replica if it is the leader and its history hasn't lost, or null otherwise. */
 export function leadingMetaReplica(
@@ -249,7 +249,7 @@ function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): 
  */
 const ANSWER_MS = 1000;
 
-/** `done` gets a rejection for `start` if the node's previous process is still running, or null otherwise. */
+/** `start` is the new process. `done` gets a rejection if the previous process is still running, or null otherwise. */
 export function findDuplicateInstance(
   state: MetaState,
   start: Instance,

@@ -48,7 +48,9 @@ export interface LeaderCall<M extends ControlMethod> {
   readonly here: ((done: Answered<M>) => void) | null;
 }
 
-/** A node that receives one of these calls and isn't the leader forwards it, unless it was already forwarded. */
+/**
+ * If one of these calls reaches a node that isn't the leader, the node forwards it, unless another node already did.
+ */
 const FORWARDABLE: ReadonlySet<ControlMethod> = new Set([
   'join',
   'report',
@@ -67,8 +69,8 @@ export class NodeCalls {
   /** The group's leader if it is another node. Returns 0 if this node is the leader or no leader is known. */
   otherLeader(group: GroupId): NodeId {
     const { host, view } = this.deps;
-    // Prefer hints. They include everything that a local replica knows, and a removed replica never learns of new
-    // leaders.
+    // Prefer the leader hints, which include everything that the local replica knows. The replica itself may be out of
+    // date: once removed from its group, it never learns of new leaders.
     const leader = view.hints.nodeOf(group) || (host.replica(group)?.leaderNode ?? 0);
     return leader === host.nodeId ? 0 : leader;
   }
@@ -207,8 +209,8 @@ export function nameOf(group: GroupId): string {
 }
 
 /**
- * Whether the call only reads. The `mark` call counts as a read even though it appends to a shard's log, because
- * clients don't see that entry and a duplicate is harmless.
+ * Whether the call only reads. `mark` appends an entry to a shard's log, as a point at which to compare the replicas.
+ * It still counts as a read, because clients don't see that entry and a duplicate is harmless.
  */
 function changesNothing(method: ControlMethod, request: object): boolean {
   if (method === 'report') {

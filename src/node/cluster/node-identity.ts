@@ -4,14 +4,15 @@
  *   instance  Randomly generated at the first start.
  *   boot      The number of starts. Like `instance`, it is written at every start before the node sends anything.
  *   member    Written in the same batch as the node's first replicas, so that a member always has them.
- *   refusal   Why the meta group permanently rejects this directory. Without it, enough restarts would raise the
- *             boot number above the one that the meta group remembers, and the directory would be accepted.
+ *   refusal   Why the meta group permanently rejects this directory. It recognizes an outdated copy of a directory by
+ *             its low boot number. If the rejection weren't stored, enough restarts would raise that number until
+ *             the copy was accepted.
  *   hints     The last known leaders, for the next start.
  *
  * A log that lost batches may be missing some of these values:
  *   - A membership without an instance id: the id is taken from the cluster state in the membership.
- *   - An instance id without a membership: the node rejoins under its old node id, and its replicas are suspect
- *     (node/replicas/recovery.ts).
+ *   - An instance id without a membership: the node rejoins under its old node id, and its replicas are marked
+ *     as suspect, because they may have lost data (node/replicas/recovery.ts).
  *   - Replicas without either: the node they belong to is unknown, so the directory is rejected.
  */
 import { ByteReader, ByteWriter, QuorateError, type ErrorReason, type NodeId } from '../../base/index.js';
@@ -22,7 +23,7 @@ import { StorageError, type LogStore } from '../../storage/index.js';
 export const VALUE_INSTANCE = 'instance';
 export const VALUE_BOOT = 'boot';
 export const VALUE_MEMBER = 'member';
-/** The highest coordinator term for which an order was executed. */
+/** The highest term of any coordinator whose orders this node has executed (node/administration/orders.ts). */
 export const VALUE_FENCE = 'fence';
 export const VALUE_REFUSAL = 'refusal';
 export const VALUE_HINTS = 'hints';

@@ -17,7 +17,7 @@ import type { PeerIdentity, PeerNetwork } from '../../ports/index.js';
 /** How long a removed node keeps its links. This is long enough for gossip to reach it several times. */
 const REMOVAL_NOTICE_MS = 10_000;
 
-/** A boot of a node that is newer than the boot in the meta group's state. */
+/** A node's boot that is newer than the one recorded in the meta group's state. */
 interface LaterStart {
   readonly record: AddressRecord;
   /**

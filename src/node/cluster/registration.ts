@@ -1,6 +1,6 @@
 /**
- * Registers this boot of the node with the meta group: its addresses, versions, labels, boot number and nonce. It
- * retries until the meta group's state has them.
+ * Registers this boot (the current run of the node's process) with the meta group. The node sends its addresses,
+ * versions, labels, boot number and a random nonce, and retries until the meta group's state has them.
  *
  * Only the meta group decides whether this node may keep running. When a peer rejects a link, this node doesn't take
  * the peer's word for it, and checks with the meta group (docs/decisions/0017-rejected-nodes.md).
@@ -27,7 +27,7 @@ export interface NodeRegistrationDeps {
   readonly nodeId: NodeId;
   readonly view: ClusterView;
   readonly meta: Pick<MetaClient, 'register'>;
-  /** The client addresses from `--join`. All other known addresses may be stale. */
+  /** The client addresses from `--join`. They are tried too, because the addresses in the node's map may be stale. */
   readonly join: readonly string[];
   readonly logger: Logger;
   /**
@@ -138,8 +138,8 @@ export class NodeRegistration {
 // start.
 
 /**
- * `done` is called once the reset is durable. Returns false, and changes nothing, if a local replica may still be
- * needed.
+ * Resets the data directory, and calls `done` once the reset is durable. Returns false, and changes nothing, if a local
+ * replica may still be needed.
  */
 export function giveUpMembership(host: Host, store: LogStore, state: MetaState, done: () => void): boolean {
   const replicas = [...host.all()];
@@ -157,8 +157,8 @@ export function giveUpMembership(host: Host, store: LogStore, state: MetaState, 
 }
 
 /**
- * Whether the replica is absent from a configuration that is at least as new as its own. This is the same condition as
- * for other removals (replicas/lifecycle.ts).
+ * Whether the meta group's member list omits the replica, and is at least as new as the replica's own configuration.
+ * This is the same condition as for other removals (replicas/lifecycle.ts).
  */
 function isRemoved({ group, id, configuration }: Replica, state: MetaState): boolean {
   const known = membersOf(state, group);

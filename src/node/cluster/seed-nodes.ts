@@ -46,8 +46,8 @@ export class SeedNodes {
   }
 
   /**
-   * Calls all addresses. If one belongs to another cluster, the process exits, because either its data directory or the
-   * address is wrong.
+   * Calls all addresses. If one belongs to another cluster, the process exits, because either this node's data
+   * directory or the address is wrong.
    */
   start(): void {
     for (const address of this.addresses) this.ask(address, true);
@@ -55,7 +55,8 @@ export class SeedNodes {
 
   /**
    * While the meta group has no leader, calls all addresses once a second. If it has a leader but some member is
-   * unreachable, calls only one address per second, because that member may be gone permanently.
+   * unreachable, calls only one address per second. That member may be gone permanently, so these calls may go on
+   * indefinitely.
    */
   poll(nowMs: MonoMs): void {
     if (nowMs < this.nextAtMs) return;

@@ -2,8 +2,8 @@
  * Determines which groups this node can serve: those that have a quorum and a leader that this node can reach. Health
  * checks, metrics, `quorate status` and `quorate doctor` all rely on this (docs/decisions/0031-ready-to-serve.md).
  *
- * A local replica knows its leader from Raft, and forgets it when the leader goes silent or loses its quorum. For a
- * shard without a local replica, the last known leader counts if enough of the shard's nodes are reachable.
+ * A local replica knows its leader from Raft, and forgets it when the leader goes silent or loses its quorum. A shard
+ * without a local replica counts as served if its last known leader and a majority of its voters are reachable.
  *
  * Groups are checked at most a few times per second, and only after a change or while a leader is missing.
  */
@@ -139,8 +139,8 @@ export class ServedGroups {
     if (replica !== null && replica.leaderNode !== 0) return true;
     const leader = view.hints.isFresh(group) ? view.hints.nodeOf(group) : 0;
     if (leader === 0 || leader === nodeId || !this.reached.has(leader)) return false;
-    // The hint must be stale. The node that it names is up, so if that node were still the leader, the local voter
-    // would know.
+    // The hinted leader is up, so a local voter would have heard from it if it were still the leader. The local voter
+    // knows no leader, so the hint is stale.
     if (replica !== null && isVoting(replica) && !host.isNodeDown(leader)) return false;
     return this.hasMajority(group);
   }
@@ -161,7 +161,8 @@ export class ServedGroups {
 }
 
 /**
- * Whether the replica is a working voter. A suspect replica isn't, because it follows no leader until it is replaced.
+ * Whether the replica is a working voter. A suspect replica (one that may have lost data) doesn't count, because it
+ * follows no leader until it is replaced.
  */
 function isVoting({ configuration, id, suspect }: Replica): boolean {
   return suspect === null && isVoter(configuration, id);

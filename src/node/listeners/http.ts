@@ -46,8 +46,8 @@ export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: A
 function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
   const { ports, logins } = deps;
   const exposure = exposureOf(deps.settings);
-  // Load balancers may probe with any host name, so unknown names are accepted. A malicious web page could use an
-  // unknown name too, so such requests get only the status code.
+  // Load balancers may probe with any host name, so unknown names are accepted. But a malicious web page could
+  // point its own name at this node and read the response (DNS rebinding), so such requests get only the status code.
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
   const answer: Answer = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);

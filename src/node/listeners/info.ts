@@ -47,8 +47,8 @@ const REDIS_POLICIES = {
 } as const;
 
 /**
- * The memory available for key tables according to the node's own settings. With `--processes`, the byte limit is the
- * total for all processes.
+ * The memory available for key tables according to the node's own settings. With `--processes`, `memory.max` here is
+ * one process's share, and the returned `bytesMax` is the total for all processes.
  */
 export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
   const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);
@@ -169,8 +169,9 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   /**
-   * The map's routing version plus one, or `IN_FLUX` if any of these replicas doesn't own the keys that the map gives
-   * it. Key counts can be summed only if they were all taken at the same routing version, and none was `IN_FLUX`.
+   * Key counts can be summed only if all were taken at the same routing version, which changes whenever keys move
+   * between shards. Returns that version plus one, because 0 is `IN_FLUX`. Returns `IN_FLUX` if any of these replicas
+   * disagrees with the shard map about which keys it owns.
    */
   private routingOf(replicas: readonly Replica[]): number {
     const { map } = this.deps.view;
@@ -295,7 +296,7 @@ export interface DatabaseSurveyDeps {
   readonly timers: Timers;
   /** The databases of the shards that this node leads. */
   readonly ledHere: () => readonly DatabaseFacts[];
-  /** The routing version of the shards that this node leads, plus one, or `IN_FLUX`. */
+  /** The result of `RedisOperations.routingOf` for the shards that this node leads. */
   readonly routingOfLed: () => number;
 }
 

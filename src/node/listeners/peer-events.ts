@@ -85,7 +85,7 @@ export class PeerEvents implements PeerHandlers {
     const wasUp = relays.onLinkDown(node);
     gateway.onLinkDown(node);
     // If this node's link to the peer never came up, the peer's link to this node may still be up. The peer is then
-    // still waiting for its replies.
+    // still waiting for replies to the commands that it forwarded, so those replies must not be dropped.
     if (wasUp) forwardServer.onLinkDown(node);
     gossip.onLinkDown(node);
     bus.onLinkDown(node);

@@ -36,14 +36,13 @@ import { shardAdvice } from './shard-advice.js';
 import { mostConflicts } from './transaction-watch.js';
 
 const READS_MIN = 1000;
-/**
- * Thresholds for advice, as fractions of reads: the extra hits that more memory would bring, a prefix's misses, and a
- * prefix's misses on expired keys.
- */
+/** More memory is recommended only if it would turn at least this fraction of all reads into hits. */
 const GAIN_MIN = 0.01;
+/** A prefix's misses are reported only if at least this fraction of its reads miss. */
 const MISSES_MIN = 0.1;
+/** A longer TTL is recommended only if at least this fraction of a prefix's reads miss because the key has expired. */
 const EXPIRED_MIN = 0.05;
-/** Recommend the smallest memory size that achieves this fraction of the largest size's gain. */
+/** Recommend the smallest memory size that achieves this fraction of the best gain among `MEMORY_FACTORS`. */
 const ENOUGH_GAIN = 0.8;
 /**
  * A TTL is too short if multiplying it by `TTL_FACTOR` would avoid at least `TTL_SAVING_MIN` of the misses that are
@@ -92,8 +91,8 @@ export function adviceFor(
 function unsplitShards({ nodes, state }: Facts): Advice[] {
   const settings = clusterSettingsOf(state);
   const { splitsAutomatically, splitBytes, splitLoad } = settings;
-  // With automatic splits, the thresholds are lower, because the balancer also splits smaller shards to fill empty
-  // nodes.
+  // With automatic splits, the advice starts below `splitBytes` and `splitLoad`, because the balancer also splits
+  // smaller shards to fill empty nodes.
   const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
   const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
   const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {

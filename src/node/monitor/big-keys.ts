@@ -1,7 +1,7 @@
 /**
  * Finds the largest values in the shards that this node leads, by scanning their tables in small steps. It scans only
- * on request, and then pauses for a time proportional to the number of keys. During the pause it returns the previous
- * result, with its keys' current sizes.
+ * on request, and then pauses for a time proportional to the number of keys. A request during the pause gets the keys
+ * that the last scan found, with their current sizes.
  */
 import { copyBytes, type GroupId, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -21,7 +21,7 @@ const REST_MS_PER_KEY = 0.01;
 /** After this time, a caller gets the partial result. */
 const WAIT_MS_MAX = 1500;
 const WAITING_MAX = 64;
-/** A finished scan counts as a complete result for this long, even while the next scan runs. */
+/** For this long after a scan finishes, results say that all keys were searched, even while the next scan runs. */
 const RECENT_MS = 60_000;
 
 export type BigKeysResult = Pick<TopKeysResponse, 'big' | 'searchedKeys' | 'totalKeys'>;

@@ -49,8 +49,8 @@ interface Allowance {
 
 /**
  * This node's events that haven't reached the meta group yet. The queue is always bounded: each kind has an allowance
- * that refills at one event per minute. Events beyond the allowance are folded into one, which waits for the next
- * refill.
+ * that refills at one event per minute. Once a kind's allowance is used up, its events are merged into a single event
+ * with a count, which waits for the next refill.
  */
 export class EventQueue implements EventRecorder {
   private readonly waiting: NewEvent[] = [];
@@ -107,8 +107,8 @@ export interface EventSenderDeps {
 
 /**
  * Sends this node's events to the meta group, with at most one batch per second and one batch in flight. A batch is
- * resent unchanged until it is known to be committed. Nothing is sent when there are no events, so an idle cluster can
- * quiesce.
+ * resent unchanged until it is known to be committed. Nothing is sent when there are no events, so an idle meta group
+ * can quiesce (stop its ticks and heartbeats).
  */
 export class EventSender {
   private unconfirmed: Uint8Array | null = null;
@@ -206,8 +206,8 @@ export function selectEvents(list: EventList, request: EventsRequest, isStale: b
   );
   const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);
   const cutAtId = chosen.length < matching.length ? chosen.at(-1)?.id : undefined;
-  // A watcher continues from `lastId`. It may be lower than the watcher's `afterId`, because ids can go down when the
-  // meta group is recovered. A stale copy of the list may just be behind, though, so it must not move the watcher back.
+  // A watcher continues from `lastId`. Ids can go down when the meta group is recovered, so the leader may return a
+  // `lastId` below the watcher's `afterId`. Any other replica may just be lagging, so it never moves the watcher back.
   const lastId = cutAtId ?? (isStale ? Math.max(afterId, list.lastId) : list.lastId);
   const events = chosen.map((event) => ({ ...event, severity: SEVERITIES.get(event.kind) ?? 'info' }));
   return { events, lastId, isStale };

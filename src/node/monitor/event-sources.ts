@@ -180,7 +180,7 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateOutOfMemory: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
   QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
   QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
-  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'keys are stuck locked by cross-shard transactions'),
+  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'stuck cross-shard transactions keep keys locked'),
   QuorateLogStalled: alert('log_write_stalled', 15, 'a log write is stalled'),
   QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
   QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),

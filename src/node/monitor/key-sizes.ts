@@ -1,6 +1,6 @@
 /**
- * Takes a random sample of a shard's keys, to estimate how its memory is distributed. A table is ordered by a keyed
- * hash, so its first pages are a random sample. A shard with few keys is counted exactly.
+ * Takes a random sample of a shard's keys, to estimate how its memory is distributed. Each database is ordered by a
+ * hash of the key, so the first pages of a scan are a random sample. A shard with few keys is counted exactly.
  */
 import type { Machine } from '../../group/index.js';
 import { chargeOf, databaseOfCursor, firstCursorOf, Item } from '../../kv/index.js';

@@ -161,7 +161,8 @@ export class Monitor implements NodeService {
   }
 
   /**
-   * Only the shard's leader handles this. Every replica has nearly the same keys, but only the leader knows the load.
+   * Reports the size and load of a shard's slots. Only the shard's leader responds, because the other replicas don't
+   * know the load.
    */
   slotUsage(group: GroupId, reply: Answered<'slotUsage'>): void {
     const { host, view } = this.deps;

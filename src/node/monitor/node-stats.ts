@@ -1,6 +1,6 @@
 /**
- * This node's own responses to the calls in monitor.proto. Key names are hidden later, according to the user's
- * permissions.
+ * This node's own responses to the calls in monitor.proto. They include all key names. Those that the user may not see
+ * are removed afterward (access/call-permissions.ts).
  */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
@@ -199,8 +199,8 @@ const HOUR_MS = 3_600_000;
 
 /**
  * Estimates how fast this node's disk is filling. The log constantly grows and is truncated, so single measurements are
- * meaningless. Instead, this compares the peak free space in the first third of the last few hours with the peak in the
- * last third.
+ * meaningless. Instead, this keeps a few hours of samples, and compares the peak free space in the oldest third of them
+ * with the peak in the newest third.
  */
 export class DiskTrend {
   /** Free bytes above the reserve, once a minute, oldest first. */

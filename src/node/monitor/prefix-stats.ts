@@ -1,7 +1,7 @@
 /**
- * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Reads come from the key
- * sampler. Memory comes from a sample of the shards that this node leads, taken on demand. Commands do no extra work
- * for either.
+ * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Read counts come from the
+ * key sampler. Memory use is estimated on demand, by sampling keys in the shards that this node leads. Commands do no
+ * extra work for either.
  */
 import { copyBytes, EMPTY_BYTES, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { Host } from '../../host/index.js';
@@ -132,8 +132,8 @@ export function joinPrefixes({ answers, silentNodes }: Answers<PrefixesResponse>
 }
 
 /**
- * Adds up the rows of each prefix, and rounds the sums. Prefixes beyond `PREFIXES_MAX` are merged into the empty
- * prefix.
+ * Adds up the rows of each prefix, and rounds the sums. Keeps the `PREFIXES_MAX` prefixes that use the most memory, and
+ * merges the rest into the empty prefix.
  */
 function largestPrefixes(rows: readonly Row[]): PrefixStats[] {
   const sorted = (sums: Sums): PrefixStats[] =>

@@ -1,4 +1,7 @@
-/** Advice to split or merge shards when the cluster doesn't do it automatically (docs/operations/scaling.md). Pure. */
+/**
+ * Advice to split or merge shards when the cluster doesn't do it automatically (docs/operations/scaling.md). This code
+ * has no side effects.
+ */
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../../base/index.js';
 import {
   SMALLER_PERCENT_MIN,

@@ -145,9 +145,9 @@ export class ShardMeter {
   }
 
   /**
-   * Sends the shard the key links that were found during reads. Keys are linked if one request uses them together, and
-   * a split must not separate them. Reads don't go through the log, so their links need this separate command. If the
-   * command fails, the next such read finds the links again.
+   * Keys are *linked* if one request uses them together, and a split must not separate them. Reads don't go through the
+   * log, so this sends a separate command to record the links that reads have found. If the command fails, the next
+   * such read finds the links again.
    */
   private sendReadLinks({ group, machine }: Replica): void {
     const links = machine.memory?.takeReadLinks() ?? null;

@@ -1,6 +1,7 @@
 /**
- * Accounts for the active hand-over in memory allocation, and decides when the hand-over's copy may continue. Runs on
- * the meta group's leader (docs/decisions/0115-changing-shards.md).
+ * A hand-over copies keys from a source shard to target shards, which takes extra memory. This file includes that
+ * memory when the shards' memory shares are computed, and decides when the copy may continue. It runs on the meta
+ * group's leader (docs/decisions/0115-changing-shards.md).
  */
 import {
   containsKeys,
@@ -79,7 +80,9 @@ export class HandOverMemory implements CopyMemory {
     this.watched = null;
   }
 
-  /** Adds the active hand-over to the inputs, if it has started and its source has reported its memory since then. */
+  /**
+   * Adds the active hand-over to the inputs, once the source shard has sent a memory report after the hand-over began.
+   */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
     const plan = openHandOver(state);
@@ -125,8 +128,8 @@ export class HandOverMemory implements CopyMemory {
   }
 
   /**
-   * Why a hand-over that moves this fraction of its source's data wouldn't fit in memory. Null if it fits or that isn't
-   * known yet.
+   * Returns the reason why the `wanted` hand-over wouldn't fit in memory. `ratio` is the fraction of the source's data
+   * that would move. Returns null if the hand-over fits, or if it is too early to tell.
    */
   whyDoesNotFit(
     state: MetaState,
@@ -150,7 +153,8 @@ export class HandOverMemory implements CopyMemory {
   whyOutOfMemory(): string | null {
     const inputs = this.inputs();
     if (inputs === null) return null;
-    // Once the copy is running, ignore the estimate. Only data that has actually arrived can cause an abort.
+    // Once the copy is running, ignore its estimated size (`ratio`). Only data that has actually arrived can cause an
+    // abort.
     const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
     // Leave out shards that haven't reported, because they would count as full. A new coordinator has few reports at
     // first.
@@ -203,7 +207,8 @@ export class HandOverMemory implements CopyMemory {
     }
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
-    // How much data a placement change moves is unknown, so it counts as 0. A merge moves everything.
+    // A placement change moves a prefix or database instead of slots. Its size is unknown, so it counts as 0. A merge
+    // moves everything.
     if (!hasSlots(slots)) watched.ratio = 0;
     else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;

@@ -3,12 +3,12 @@
  * during a read, the replica is reloaded. If it threw while applying an entry, the replica halts: it stays in Raft
  * without a state until one of the following happens.
  *
- *   Another replica has applied the entry   This replica is fenced and rebuilt from a snapshot.
- *   An operator skips the request           The replica is reloaded.
+ *   Another replica has applied the entry   This replica is fenced (marked as suspect) and rebuilt from a snapshot.
+ *   An operator skips the failing request   The replica is reloaded.
  *   The node restarts                       The replica is reloaded once the meta group has registered the restart.
  *
- * Invariant: a replica that was reported as halted doesn't retry its entry until it has seen every decision that was
- * based on that report.
+ * Invariant: a replica that was reported as halted doesn't retry its entry until it has seen every skip that was based
+ * on that report. Otherwise, it could apply a request that the other replicas skip.
  *
  * Halts are stored as a node value: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
  */
@@ -99,7 +99,7 @@ export class HaltedReplicas {
       : { ...record.halt, state: record.state };
   }
 
-  /** Shards that can't serve clients, even though a halted replica may be their leader. */
+  /** Shards that can't serve clients because no replica applied the entry. They may still have a (halted) leader. */
   blockedShards(): GroupId[] {
     return this.halted().flatMap(([{ group }, { blocksShard }]) => (blocksShard === true ? [group] : []));
   }
@@ -218,8 +218,8 @@ export class HaltedReplicas {
     // While the entry is in the leader's log, the rebuilt replica would replay it instead of getting a snapshot.
     if (leader.firstIndex <= index) return this.requestCheckpoint(leader);
     if (checks.fenceHere(replica, `it failed to apply entry ${index}`)) {
-      // A fenced replica requests a successor when it gets a heartbeat. A quiesced shard sends none, so wake it by
-      // appending a mark (an entry that changes nothing).
+      // A fenced replica asks to be replaced when it gets a heartbeat. A quiesced shard sends none, so wake the shard
+      // by appending a mark (an entry that changes nothing).
       this.deps.calls.ask(leader.leaderNode, 'mark', { group }, MARK_MS, () => undefined);
     } else if (record.state === 'halted') {
       // The replica was fenced too often to be rebuilt again. Stop it, because a halted replica writes no checkpoints,

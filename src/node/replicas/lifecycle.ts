@@ -1,24 +1,26 @@
 /**
  * Creates and deletes this node's replicas, and keeps the meta group's record of each group's members accurate
- * (docs/decisions/0005-membership.md).
+ * (docs/decisions/0005-membership.md). A replica that may have lost or corrupted data is called suspect. A successor is
+ * a replica with a new id that replaces an old one.
  *
  *   - Creation: A leader sends a heartbeat to a local replica that doesn't exist. If its id is above the group's
  *     tombstone (the highest replica id that was deleted here), an empty replica is created. However, if the
  *     heartbeat's commit index shows that the replica has acknowledged entries, the replica did exist and was lost with
- *     the disk, so the node requests a successor from the leader. It also requests one if its log lost batches, because
- *     a new leader doesn't yet know what was acknowledged (storage/log/lost-replicas.ts).
- *   - New shard: The map gains a shard with a replica on this node. The replica is written in the same batch as that
- *     map, so it is never created twice.
+ *     the disk, so the node requests a successor from the leader. A new leader doesn't yet know what was acknowledged,
+ *     so its heartbeat may not reveal the loss. The node therefore also requests a successor if batches of writes are
+ *     missing from its log (storage/log/lost-replicas.ts).
+ *   - New shard: The map gains a shard with a replica on this node. The node saves the replica and that map in the same
+ *     batch of log writes, so the replica is never created twice.
  *   - Retirement: The map no longer has a shard, so its replica is deleted.
  *   - Removal: A group, or the replica's own log, reports that the replica is no longer a member. The node does a
- *     linearizable read of the meta group. If that shows a configuration without the replica that is at least as new,
- *     the node writes a tombstone and then deletes the data. If only the map lacks the replica, the node checks with
- *     the group's leader first.
+ *     linearizable read of the meta group. If the configuration there is at least as new as the reported one and omits
+ *     the replica, the node writes a tombstone and then deletes the data. If only the map lacks the replica, the node
+ *     checks with the group's leader first.
  *   - Replacement: The group lost its quorum, and the coordinator lets the replica continue alone under a new id.
  *   - Report: A group led by this node has a newer configuration than the meta group knows. The node reports it once a
  *     majority has it.
- *   - Correction: Because of a false report, the meta group has a newer configuration than the group's leader. The
- *     group raises its own configuration version above that one, and reports it.
+ *   - Correction: The meta group accepted a false report, such as a forged one, and so has a newer configuration than
+ *     the group's leader. The group raises its own configuration version above that one, and reports it.
  *
  * Invariants:
  *   - A node has at most one replica of each group.
@@ -122,8 +124,9 @@ export class Lifecycle {
     if (this.busy.has(group)) return;
     const old = host.replica(group);
     if (to <= store.tombstoneOf(group)) {
-      // The leader still counts a replica that this node deleted to make way for a successor, and that successor is
-      // gone too. Unless this node requests a new successor, the old replica would remain a member forever.
+      // This node deleted the replica to make way for a successor, which is now gone too. The leader still counts the
+      // old replica as a member. Unless this node requests a new successor, the old replica would remain a member
+      // forever.
       if (old === null && message.type === 'heartbeat') this.askForSuccessor(group, message, from);
       return;
     }
@@ -183,8 +186,9 @@ export class Lifecycle {
       this.inventedMembers.set(group, known);
     if (replica.id > highestId || configurationVersion <= version) return;
     if (replicas.some(({ replica: id }) => id === replica.id)) return;
-    // After the meta group is recovered, the replicas that were left out may still have a leader that counts this
-    // replica as a member. The recovered state takes precedence, so that leader isn't asked.
+    // When the meta group is recovered from one replica, its other replicas are left out. They may still have a leader
+    // of their own, which counts this replica as a member. The recovered state takes precedence, so that leader isn't
+    // asked.
     const isRecovered = group === META_GROUP && configurationVersion - version >= VERSION_GAP;
     this.notePossibleRemoval(replica, configurationVersion, isRecovered);
   }
@@ -269,8 +273,8 @@ export class Lifecycle {
   }
 
   /**
-   * Requests a successor on behalf of a lost replica. That replica can't be recreated under the same id, because it
-   * would need to have the entries that it acknowledged.
+   * Requests a successor on behalf of a lost replica. An empty replica can't reuse the lost one's id, because the group
+   * relies on the entries that were acknowledged under that id.
    */
   private askForSuccessor(
     group: GroupId,
@@ -354,7 +358,8 @@ export class Lifecycle {
 
   /**
    * Discards the replica's state machine and reloads the replica from disk, as a node restart would. The replica must
-   * not be installing a snapshot, and the log store must have every entry that its Raft core has replaced.
+   * not be installing a snapshot. If its Raft core has overwritten log entries, the log store must already have the new
+   * entries.
    */
   reload(replica: Replica): void {
     const { host, store, recover } = this.deps;
@@ -473,7 +478,7 @@ export class Lifecycle {
  *   - The leader's heartbeat has a commit index above 0. A leader never sends one beyond what the replica has
  *     acknowledged.
  *   - The configuration of `old`, the local suspect replica, lists the replica on this node. A suspect replica accepts
- *     no entries, so that configuration can only come from the lost replica's records.
+ *     no entries, so its configuration can only have come from the lost replica's records.
  */
 function wasHere(message: Message, old: Replica | null): boolean {
   if (message.type === 'heartbeat' && message.commit > 0) return true;

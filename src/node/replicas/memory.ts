@@ -1,10 +1,10 @@
 /**
- * Allocates memory to shards (docs/decisions/0011-budgets.md). Every node applies the cluster's eviction policy to its
- * replicas, and proposes the share of each shard that it leads as that shard's budget. The meta group's leader collects
- * limits and usage from all nodes, and recomputes the shares.
+ * Allocates memory to shards (docs/decisions/0011-budgets.md). Nodes report their limits and usage to the meta group's
+ * leader, which computes each shard's *share* of the memory. The shard's leader then proposes that share as the shard's
+ * *budget* (its memory limit). Every node also applies the cluster's eviction policy to its replicas.
  *
- * Reports and reallocations normally run seconds apart. When a shard is under memory pressure, and during a hand-over,
- * each of these steps runs at the next poll.
+ * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is under memory
+ * pressure, or if keys are moving between shards (a hand-over).
  */
 import {
   ByteWriter,
@@ -60,8 +60,9 @@ const RETRY_MS = 2000;
  */
 const PRESSURE_MS = 3000;
 /**
- * A shard with placed keys is also under pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by
- * `PRESSURE_GROWTH_RATIO` of its budget since its last report.
+ * A key placement keeps all keys of a prefix or database in one shard. Such a shard is also under pressure if it has
+ * used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget since its last
+ * report.
  */
 const PRESSURE_FULL_RATIO = 1 / 2;
 const PRESSURE_GROWTH_RATIO = 1 / 16;
@@ -87,7 +88,7 @@ export class Memory {
   private settings: ClusterSettings;
   private shares: readonly MemoryShare[] = [];
   private readonly shareOf = new Map<GroupId, MemoryShare>();
-  /** Groups whose budget may differ from their share, with the time to propose the share next. */
+  /** For each group whose budget may differ from its share, when to propose the share next. */
   private readonly pending = new Map<GroupId, MonoMs>();
   private readonly w = new ByteWriter(256);
   private reportedAtMs: MonoMs = -REPORT_MS;

@@ -7,7 +7,10 @@ import { encodeBootstrap, MetaMachine, type MetaState } from '../../meta/index.j
 
 /** For this long after the cluster is created, the preferred leaders campaign whenever a link comes up. */
 const NEW_CLUSTER_MS = 2000;
-/** A new shard's preferred leader campaigns this many times, because the other replicas are created slightly later. */
+/**
+ * A new shard's preferred leader campaigns up to this many times. Its first attempts may fail, because the other
+ * replicas are created slightly later.
+ */
 const NEW_SHARD_CAMPAIGNS = 8;
 const NEW_SHARD_CAMPAIGN_MS = 25;
 

@@ -5,11 +5,10 @@
  * leader, they all resume with the writes that they have.
  *
  * Replicas may make this decision at different times, and one that has resumed no longer looks suspect to the others.
- * It therefore publishes the boot ids of the power losses that it knew about, and a replica that finds its own boot id
- * among them resumes too. The OS assigns a boot id each time it starts. Here, it identifies the power loss that a
- * machine detected at that start.
+ * So a resumed replica publishes the power losses that it knew about, and a replica that finds its own power loss among
+ * them resumes too. A power loss is identified by the boot id that the machine's OS assigned when it started again.
  *
- * The boot ids are stored as a node value: u8 1 | (u32 group, u8 count, string16 boot id…)…
+ * The log store keeps the boot ids as a node-level value: u8 1 | (u32 group, u8 count, string16 boot id…)…
  */
 import {
   ByteReader,
@@ -77,8 +76,8 @@ export class PowerLoss {
   }
 
   /**
-   * Marks a resumed replica as suspect again if it has a successor on this node. A leader may have been elected and
-   * replaced the replica just as it resumed, and a node can have only one replica per group.
+   * Marks a resumed replica as suspect again if it has a successor on this node. This happens if a new leader replaced
+   * the replica just as the replica resumed. A node can have only one replica per group.
    */
   private yieldToSuccessors(): void {
     const { host, view } = this.deps;

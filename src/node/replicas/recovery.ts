@@ -29,7 +29,7 @@ export interface RecoveryDeps {
   readonly settings: NodeSettings;
   /** The maximum number of replicas that this node may get, including the meta group's. */
   readonly groupsHere: number;
-  /** Set if this replica threw while applying an entry. It is then loaded without its state. */
+  /** Set if this replica threw while applying an entry. The replica is then loaded without its state. */
   readonly halt?: Halt | null;
 }
 
@@ -55,9 +55,10 @@ export function freshGroup(group: GroupId, replica: ReplicaId, configuration: Co
 const AT_ONCE = 8;
 
 /**
- * Recovers the first group by itself, because that is the meta group (if it has a local replica), whose state describes
- * the other groups. The rest are recovered several at a time, because even a small checkpoint takes many event loop
- * turns. `recover` calls `next` when its group is running, and `done` is called when all groups are.
+ * Finishes recovering the first group before it starts the others. If this node has a replica of the meta group, that
+ * group comes first, because its state describes the other groups. The rest are recovered several at a time, because
+ * even a small checkpoint takes many event loop turns. `recover` calls `next` when its group is running, and `done` is
+ * called when all groups are.
  */
 export function recoverEach(
   [first, ...others]: readonly RecoveredGroup[],
@@ -253,8 +254,8 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
 //
 //   - If the log never lost anything and the group still has its initial members, the replica never existed. It is
 //     created as a voter.
-//   - If the log lost batches, the replica may have voted and acknowledged entries. It is created as suspect.
-//   - Otherwise, the first message from its leader creates it (lifecycle.ts).
+//   - If part of the log was lost, the replica may have voted and acknowledged entries. It is created as suspect.
+//   - Otherwise, the replica is created when the first message from the group's leader arrives (lifecycle.ts).
 //
 // Invariant: a replica that may have voted or acknowledged anything on this node never does so again under the same id.
 
@@ -286,7 +287,7 @@ export function createLostReplicas(nodeId: NodeId, state: MetaState, store: LogS
   return createSuspects(missingReplicas(nodeId, state, store), store);
 }
 
-/** A suspect replica does nothing but request a successor and appear in the node's status. */
+/** A suspect replica does nothing but ask to be replaced and appear in the node's status. */
 function createSuspects(missing: readonly Missing[], store: LogStore): RecoveredGroup[] {
   return missing
     .filter(({ group, replica }) => store.mayHaveLost(group, replica))

@@ -1,7 +1,8 @@
 /**
  * Continuously checks the replicas of the groups that this node leads
- * (docs/decisions/0060-replicas-check-each-other.md). It compares their hashes at the same log index, has them rehash
- * their tables, and fences an odd (corrupt or divergent) replica, which suspect-repair.ts then replaces.
+ * (docs/decisions/0060-replicas-check-each-other.md). It compares their hashes at the same log index, and has them
+ * rehash their items. A replica that is corrupt or differs from the others is called odd. An odd replica is fenced
+ * (taken out of service), and suspect-repair.ts then replaces it.
  *
  * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds nothing
  * doesn't wake a quiesced group.
@@ -30,7 +31,7 @@ const KINDS = ['rehash', 'compare'] as const;
 type CheckKind = (typeof KINDS)[number];
 const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
 
-/** Time between searches for a group that is due for a check, unless the last search found one. */
+/** Time between searches for a group that is due for a check. When a check ends, the next search doesn't wait. */
 const SEARCH_MS = 1_000;
 /** How long a replica may take to reach the log index at which it is checked. */
 const WAIT_MS = 5_000;
@@ -64,7 +65,7 @@ export class ReplicaChecks {
   private readonly running: Record<CheckKind, GroupId | null> = { compare: null, rehash: null };
   /** Groups in which this node found an odd replica. A group is removed once a check finds all replicas equal. */
   private readonly inconsistent = new Set<GroupId>();
-  /** Groups whose last rehash was missing a response. */
+  /** Groups in which a replica didn't report a hash during the last rehash. */
   private readonly incomplete = new Set<GroupId>();
   /** The last `FENCES_MAX` times that each group's local replica was fenced. */
   private readonly fencedAtMs = new Map<GroupId, MonoMs[]>();
@@ -277,7 +278,7 @@ export class ReplicaChecks {
         configurationVersion: configuration.version,
         isCorrupt: target.isCorrupt,
       };
-      // Wake the group afterward, because a fenced replica requests a successor only when it gets a heartbeat.
+      // Wake the group afterward, because a fenced replica asks to be replaced only when it gets a heartbeat.
       calls.ask(target.node, 'fence', request, WAIT_MS, () => {
         if (!this.isStopped && leader.serves) leader.quiescence.wake(false);
       });
@@ -296,8 +297,8 @@ export class ReplicaChecks {
     const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
     if (own === null) return;
     if (!hasBegun) return void this.fenceHere(leader, describeMismatch(own));
-    // Keep this replica from responding to checks. The next leader must not count it as healthy when deciding whether
-    // another replica can be fenced.
+    // Keep this replica from responding to checks. It is about to be fenced, so the next leader must not count on it
+    // when deciding whether the group can spare another replica.
     verifier.audits.withheld.add(group);
     host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
       verifier.audits.withheld.delete(group);
@@ -367,7 +368,7 @@ export function compareReplicas(
     (intact.size === 1 ? [...intact][0] : undefined);
   const odd = states.filter(({ hash, isCorrupt }) => isCorrupt || hash !== right);
   const soundVoters = voting.filter((state) => !odd.includes(state)).map(({ replica }) => replica);
-  // The leader is fenced first, because it serves clients and a successor would copy its state.
+  // The leader is fenced first, because it serves clients and any rebuilt replica would copy its state.
   const first =
     odd.find(({ replica }) => replica === leader) ?? odd.toSorted((a, b) => a.replica - b.replica)[0];
   const remaining = voting.filter((state) => state !== first).length;

@@ -108,7 +108,7 @@ export class ReplicaLoader {
       this.load({ ...recovered, replica }, next);
       return;
     }
-    // The group's leader knows the id, and replaces the replica after sending it the next message.
+    // The next message from the group's leader contains the id. This node then asks for the replica to be replaced.
     logger.warn('skipping a replica whose id is unknown', { group });
     next();
   }

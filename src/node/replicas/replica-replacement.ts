@@ -1,7 +1,7 @@
 /**
- * Creates the successor of a replica whose group lost its quorum: its id, configuration and first log entries
- * (docs/decisions/0018-lost-majority.md). For a shard, this runs in a live node (lifecycle.ts). For the meta group, the
- * node is stopped.
+ * When a group has lost its quorum, a surviving replica is replaced by a successor that is the group's only voter. This
+ * file builds the successor's id, configuration and first log entries (docs/decisions/0018-lost-majority.md). For a
+ * shard, this runs in a live node (lifecycle.ts). For the meta group, the node is stopped.
  */
 import {
   appendCommand,
@@ -21,8 +21,9 @@ import type { Successor } from '../../storage/index.js';
 /** How many terms the lost replicas may have advanced without the survivor knowing. */
 const TERMS_APART = 2 ** 20;
 /**
- * The gap between the terms of two histories (see `historyOf`). This many elections can follow a recovery before its
- * terms reach those of the next recovery. That matters because leaders and coordinator orders are compared by term.
+ * Each recovery of the meta group starts a numbered history (see `historyOf`). A history's first term is raised by this
+ * much per number, so it takes this many elections to reach the terms of the next history. That matters because nodes
+ * use the term to decide which leader is newer, and which coordinator to obey.
  */
 const TERMS_PER_HISTORY = 2 ** 8;
 

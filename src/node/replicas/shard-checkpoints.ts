@@ -4,7 +4,7 @@
  *   - On request: for `quorate shard checkpoint`, the receiving node sends `writeCheckpoint` to every replica's node,
  *     including learners. Each responds once a checkpoint of everything that it had applied is durable.
  *   - By age: when a replica's newest checkpoint is old and the replica has applied entries since.
- *   - By gain: for the replica whose log would delay a restart the most, relative to the cost of a checkpoint.
+ *   - By gain: for the replica with the highest ratio of restart time saved to time spent writing the checkpoint.
  *
  * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */
@@ -37,8 +37,8 @@ const AGE_CHECK_MS = 5000;
  */
 const GAIN_MIN = 2;
 /**
- * After a checkpoint by gain, the node waits this multiple of its cost. Such checkpoints therefore use at most one
- * percent of the node's time.
+ * The time between one checkpoint by gain and the next, as a multiple of the first one's estimated write time. Such
+ * checkpoints therefore use at most one percent of the node's time.
  */
 const REST_PER_COST = 100;
 const GAIN_CHECK_MS = 1000;

@@ -1,7 +1,8 @@
 /**
- * A node's part in hand-overs (docs/decisions/0110-hand-over.md). Each shard that it leads adopts its key ownership
- * from the map, and deletes its strays (keys that it no longer owns). Neither step needs the coordinator, so a
- * coordinator crash can't leave a shard blocked in the middle of a hand-over.
+ * A node's part in hand-overs, which move keys between shards (docs/decisions/0110-hand-over.md). The node tells each
+ * shard that it leads which keys the shard map now assigns to that shard. It then has the shard delete its strays (keys
+ * that the shard no longer owns). Neither step needs the coordinator, so a coordinator crash can't leave a shard
+ * blocked in the middle of a hand-over.
  */
 import { ByteWriter, type MonoMs } from '../../base/index.js';
 import { CommandFlag, type Replica } from '../../group/index.js';
@@ -14,7 +15,10 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 /** After each step, pause for this multiple of the step's duration, up to a limit. */
 const REST_RATIO = 3;
 const REST_MS_MAX = 50;
-/** Strays are kept for this long after a change, so that requests that waited for the change are served first. */
+/**
+ * Strays are kept for this long after a shard's ownership changes, so that deleting them doesn't delay the requests
+ * that were waiting for the change.
+ */
 const DROP_DELAY_MS = 250;
 
 export interface ShardOwnershipDeps {
@@ -33,8 +37,8 @@ export class ShardOwnership {
   constructor(private readonly deps: ShardOwnershipDeps) {}
 
   /**
-   * Polls in the next event loop turn. The map may come from an entry that is still being applied, and no command may
-   * be submitted during that.
+   * Polls in the next event loop turn. The new map may come from a log entry that is still being applied, and no
+   * command may be submitted until that entry is done.
    */
   onMap(): void {
     this.deps.timers.soon(() => this.poll());

@@ -59,7 +59,7 @@ export interface PrefixRulesDeps {
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
-  /** When to next compare a shard's rules with the current map's. Infinity if they are equal. */
+  /** When to next compare a shard's rules with the cluster's current rules. Infinity if they are equal. */
   private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
   private readonly refusedAtMs = new WeakMap<Rule, MonoMs>();
   private readonly refused: Counter;
@@ -204,11 +204,12 @@ export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSl
 type ShardSlots = SlotRange & { readonly id: GroupId };
 
 /**
- * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. If the prefix or a whole
- * database is placed in the shard, the shard gets the full limit.
+ * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. If a placement pins the
+ * prefix or a whole database to the shard, the shard gets the full limit.
  *
- * Strays (keys that a shard holds but doesn't own) count toward a rule's usage. Until a hand-over finishes, its source
- * therefore keeps its share, and its target gets the source's share in addition to its own.
+ * During a hand-over (a transfer of keys between shards), both shards may hold keys that they don't own. Those keys
+ * count toward a rule's usage too. So until the hand-over finishes, the source shard keeps its share, and the target
+ * shard gets the source's share in addition to its own.
  */
 function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
   const open = openHandOver(state)?.handOver;
@@ -366,7 +367,7 @@ export class ShardVersions {
       this.pending.delete(group);
       return;
     }
-    // A serving leader has applied all entries from earlier leaders.
+    // Wait until the leader has applied all entries from earlier leaders, which may already raise the version.
     if (!replica.serves) return;
     this.pending.set(group, nowMs + RETRY_MS);
     this.w.reset();

@@ -7,8 +7,9 @@
  *   2. The node queries every member for its state hash at that index, and has it rehash all items (`StateAudits`).
  *   3. The node compares the responses.
  *
- * The hash that most replicas have is assumed to be correct. A mark changes nothing, so it is safe to append another
- * one if the leader changes or a replica no longer knows its hash at the index.
+ * The hash that most replicas have is assumed to be correct. A mark is a log entry that only makes each replica
+ * remember its hash at that index. So it is safe to append another mark if the leader changes or a replica no longer
+ * knows its hash at the index.
  */
 import {
   count,
@@ -227,7 +228,10 @@ const SLICE_MS = 1;
 const PAUSE_MS = 2;
 /** The pause after each slice of a background check. Together, such checks use a twentieth of the node's time. */
 const SLOW_PAUSE_MS = 19;
-/** A background check speeds up once this fraction of the items in its point-in-time view has been overwritten. */
+/**
+ * A background check speeds up once this fraction of the items has been overwritten, because their old values stay in
+ * memory until the check ends.
+ */
 const GARBAGE_SHARE_MAX = 0.1;
 /** Maximum steps per slice, regardless of the clock. A step takes at most a few tenths of a millisecond. */
 const SLICE_STEPS_MAX = 64;

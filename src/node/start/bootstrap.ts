@@ -8,8 +8,9 @@
  *
  * Two concurrent inits create only one cluster. The server that creates a cluster (the bootstrap node) first sends a
  * claim to each waiting server, and goes ahead only if all of them accept. A server accepts one claim at a time. If two
- * bootstrap nodes claim each other, the one with the lower instance id wins. Claims are kept in memory, so a restart
- * forgets them. If two clusters are created as a result, their different ids keep them apart.
+ * bootstrap nodes claim each other, the one with the lower instance id wins. The guarantee has a gap: a server that
+ * restarts forgets the claim that it accepted, so both inits may succeed. The two clusters then have different ids, so
+ * their nodes never mix.
  */
 import {
   correlationIdOf,

@@ -1,6 +1,7 @@
 /**
- * Manages a node's cluster secret (docs/decisions/0046-cluster-secret.md). It loads the secret, or generates the secret
- * or a proposal for it, and polls the other members until they agree on one. Does nothing without an authenticator.
+ * Manages a node's cluster secret (docs/decisions/0046-cluster-secret.md). The node loads the secret from disk if it
+ * has one. Otherwise, the node that creates the cluster generates the secret, and any other node generates a proposal.
+ * A node with a proposal polls the other members until they agree on a secret. Does nothing without an authenticator.
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
@@ -13,7 +14,7 @@ import type { ClusterNode } from '../cluster-node.js';
 import type { Membership } from '../cluster/node-identity.js';
 
 const ROUND_MS = 1000;
-/** A missing agreement is reported only after this many polling rounds. When all members are up, it takes fewer. */
+/** Failure to agree is reported only after this many polling rounds. If all members are up, they agree sooner. */
 const QUIET_ROUNDS = 3;
 
 type Members = Pick<ClusterNode, 'view' | 'book'>;
@@ -41,7 +42,7 @@ export class SecretKeeper {
       if (this.isStopped) return;
       if (error !== null) return this.fatal('disk', 'failed to read the cluster secret', error);
       this.nodeId = membership?.nodeId ?? 0;
-      // A node that its cluster has forgotten uses its secret to rejoin.
+      // A node gives up its membership if the cluster no longer knows it. It keeps the agreed secret to rejoin.
       if (membership === null) this.use(stored?.stage === 'agreed' ? stored : null, then);
       else if (stored?.clusterId === membership.clusterId) this.use(stored, then);
       else {

@@ -81,7 +81,9 @@ export class DataDirectory {
 
   readonly hasRoomFor = (bytes: number): boolean => this.space.hasSpaceFor(bytes);
 
-  /** Deletes the ballast file, so that the next start has space to truncate the log. */
+  /**
+   * Deletes the ballast, a file that only reserves disk space, so that the next start has space to truncate the log.
+   */
   giveUpBallast(done: () => void): void {
     this.space.giveUpBallast(done);
   }

@@ -37,9 +37,8 @@ export type RecoveryPorts = Pick<
 >;
 
 /**
- * Each recovery starts a new history of the cluster state, whose number is 1 to HISTORY_STEPS_MAX higher than the
- * previous one. The step depends on a random number and the node id, so that two nodes that are recovered independently
- * get different numbers.
+ * The cluster state has a history number, which each recovery raises by a step of 1 to HISTORY_STEPS_MAX. The step
+ * depends on a random number and the node id, so that two nodes that are recovered independently get different numbers.
  */
 const NODE_ID_BUCKETS = 64;
 const HISTORY_STEPS_MAX = 64 * NODE_ID_BUCKETS;
@@ -104,7 +103,7 @@ function recoverIn(
   // Query all nodes, because the group may have moved or been recovered elsewhere since this node last ran.
   const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
   const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
-    // A node that rejects this one is alive, and may be part of a majority.
+    // A node that rejects this node's credentials is running, and may be part of a majority.
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
     if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
     const members = [...membersOf(membership, group, reportOf), ...unknownReplicasOf(membership, found)];
@@ -145,7 +144,7 @@ function recoverIn(
   });
 }
 
-/** Whether configuration version `version` belongs to a history with a higher number than version `than` does. */
+/** Whether the first configuration version has a higher history number than the second. */
 function isLater(version: number, than: number): boolean {
   return historyOf({ configurationVersion: version }) > historyOf({ configurationVersion: than });
 }
@@ -186,8 +185,8 @@ function unknownReplicasOf({ state }: Membership, found: readonly FoundReplica[]
 }
 
 /**
- * Drops corrupt checkpoints now. The node would also drop them at startup, but its replica would then be suspect, with
- * no leader to replace it.
+ * Drops corrupt checkpoints now. The node would also drop them at startup, but would then mark its replica as suspect.
+ * A suspect replica stops participating until it is replaced, and there would be no leader to replace it.
  */
 function dropBroken(
   ports: RecoveryPorts,

@@ -1,6 +1,7 @@
 /**
  * Runs a continuous archive: a full backup, then a cut at each interval, and periodically a new full backup
- * (docs/decisions/0118-archive.md).
+ * (docs/decisions/0118-archive.md). A cut is one log index per shard, which together form a consistent state that can
+ * be restored.
  */
 import { QuorateError } from '../../base/errors/index.js';
 import { META_GROUP } from '../../base/index.js';
@@ -12,7 +13,10 @@ import { beginBackup, TARGET_LENGTH_MAX, type BackupOptions, type BackupResult }
 import { TargetError } from './errors.js';
 import { cutIdOf, keysOf } from './manifest.js';
 
-/** Progress is reported rarely, because every change to the cluster's record is sent to all nodes. */
+/**
+ * Progress is reported rarely, because each report changes the cluster's metadata, and every such change is sent to all
+ * nodes.
+ */
 const REPORT_MS = 60_000;
 /** The maximum backoff after a failed backup, or after a cut that couldn't be written to the target. */
 const RETRY_MS_MAX = 60_000;

@@ -1,6 +1,7 @@
 /**
  * Writes one backup's directory: a checkpoint of each shard, the logs from each checkpoint up to a cut, and finally the
- * cut's manifest. An archive then keeps adding cuts (docs/decisions/0117-cuts.md and 0118-archive.md). No other writer
+ * cut's manifest. A cut is one log index per shard, chosen so that together they form a consistent state. A continuous
+ * backup, called an archive, then keeps adding cuts (docs/decisions/0117-cuts.md and 0118-archive.md). No other writer
  * ever adds to the same directory.
  */
 import { QuorateError } from '../../base/errors/index.js';
@@ -45,14 +46,14 @@ const TIMER_SHARE = 0.9;
  * Checkpoint copying is interrupted this often to fetch the logs, so that the nodes don't have to retain many entries.
  */
 const CATCH_UP_MS = 30_000;
-/** How often the request to retain logs is renewed. This is one tenth of the time for which nodes retain them. */
+/** How often the request to retain logs is renewed. A node honors each request for ten times this long. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
 /** A cut fails after this many attempts in which the nodes had already discarded the same shard's log. */
 const LOSSES_MAX = 3;
 /**
- * A busy node takes a while to serve each page, so several logs are read at once. Each buffers up to one part in
- * memory.
+ * A busy node takes a while to answer each read, so several shards' logs are copied at once. Each copy buffers about
+ * `PART_BYTES` in memory.
  */
 const LOGS_AT_ONCE = 16;
 const PART_BYTES = LOG_PART_BYTES_MAX / 4;
@@ -323,7 +324,8 @@ export class BackupWriter {
 
   /**
    * Requests that the nodes retain the logs that haven't been copied yet. All nodes get the request, because any
-   * replica may have to serve a log. If a node misses it, the cost is at most one more checkpoint.
+   * replica may have to serve a log. If a node misses the request and discards a log, at worst that shard's checkpoint
+   * has to be copied again.
    */
   private async keepLogs(): Promise<void> {
     const { calls, chains, copying } = this;

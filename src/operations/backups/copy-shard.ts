@@ -93,8 +93,8 @@ async function firstPage({ calls, pace }: CopyDeps, address: string, handle: num
 }
 
 /**
- * Passes the records from `from` up to the cut to `onRecords`. Returns false if no replica still has them, or if they
- * don't lead to the cut.
+ * Calls `onRecords` with the shard's log records after `from`, up to the cut (the log position at which the backup
+ * ends). Returns false if no replica still has those records, or if they don't lead to the cut.
  */
 export async function copyLog(
   calls: ClusterCalls,

@@ -1,4 +1,7 @@
-/** Creates one backup, records it in the cluster, and removes old backups (docs/decisions/0055-backups.md). */
+/**
+ * Creates one backup, records it in the cluster, and removes old backups (docs/decisions/0055-backups.md). A backup
+ * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
+ */
 import { QuorateError } from '../../base/errors/index.js';
 import { META_GROUP } from '../../base/index.js';
 import type { AdminClient } from '../cluster.js';
@@ -86,8 +89,8 @@ export async function createBackup(
 }
 
 /**
- * With an `intervalMs`, the writer stays open for more cuts. A failed backup leaves no files behind, provided that the
- * target allows deletes.
+ * If `intervalMs` isn't 0, the writer stays open so that an archive can add more cuts. A failed backup leaves no files
+ * behind, provided that the target allows deletes.
  */
 export async function beginBackup(
   calls: ClusterCalls,
@@ -159,7 +162,7 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
  * Removes old backups and returns their ids. It keeps:
  *
  * - the newest `keep` backups of this cluster that have all their files
- * - any archive that was still taking cuts when the oldest of those backups was created
+ * - any older archive that was still adding cuts when the oldest of those `keep` backups was created
  * - all backups of other clusters
  * - `newest`, which was just created, even if a wrong clock gave it an early time
  *

@@ -1,5 +1,6 @@
 /**
- * The cuts in a target: which points in time can be restored, which cut the user means, and which files it needs
+ * A cut is a consistent point in time that can be restored, and a target is a location that stores backups. This file
+ * works out which cuts a target has, which one the user means, and which files that cut needs
  * (docs/decisions/0118-archive.md).
  */
 import { QuorateError } from '../../base/errors/index.js';
@@ -227,8 +228,9 @@ export async function openCut(
 }
 
 /**
- * The highest key version in any of the target's backups and cuts. Other clusters' backups count too, because those
- * clusters may have been restored from the same original cluster.
+ * The highest key version in any of the target's backups and cuts. A restored cluster starts above this version, so
+ * that no version is reused. Other clusters' backups count too, because those clusters may have been restored from the
+ * same original cluster.
  */
 export async function highestVersionIn(target: Target, catalog: Catalog, chosen: Manifest): Promise<number> {
   const newest = await mapConcurrently(catalog.manifests, async (backup) => {

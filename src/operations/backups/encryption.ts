@@ -6,8 +6,8 @@
  *   nonce     u64 segment number | u32 1 for the last segment, otherwise 0
  *
  * scrypt derives a root key from the user's secret and the manifest's salt. HKDF derives each file's key from the root
- * key, the file's random bytes and its name. As a result, a file can't be swapped for another or truncated without
- * detection.
+ * key, the file's random bytes and its name. Swapping one file for another is detected because the key depends on the
+ * name. Truncation is detected because the nonce marks the last segment.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
 

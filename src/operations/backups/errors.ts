@@ -37,8 +37,8 @@ export function newerVersionError(file: string, what: string): TargetError {
 }
 
 export function olderFormatError(file: string, found: number, known: number): TargetError {
-  // `quorate export` must run against the old cluster, so it goes in the message. In `next`, the CLI would append this
-  // cluster's connection options to it.
+  // The CLI appends this cluster's connection options to commands in the `next` hint. `quorate export` must run against
+  // the old cluster, so that command goes in the message instead.
   const what =
     `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
     'restore it with the old build and run `quorate export` there, then run `quorate import` with this build';

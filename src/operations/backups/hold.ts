@@ -28,8 +28,8 @@ export class HandOverHold {
   }
 
   /**
-   * Runs `work` under a hold. If `confirm` succeeds at the end of `work`, then `calls.shards` was accurate the whole
-   * time.
+   * Runs `work` under a hold. If `confirm` succeeds at the end of `work`, then no keys moved between shards while
+   * `work` ran.
    */
   static async during<T>(
     calls: ClusterCalls,
@@ -46,7 +46,10 @@ export class HandOverHold {
     }
   }
 
-  /** Reports progress. Only progress and calls renew the hold, so a hung command doesn't block the cluster. */
+  /**
+   * Reports progress. The hold is renewed only when the restore reports progress or calls a node, so a hung restore
+   * doesn't block hand-overs forever.
+   */
   readonly onProgress: OnProgress = (progress) => {
     if (progress.kind === 'transfer' && this.refusal !== null) throw this.refusal;
     this.renewIfDue();

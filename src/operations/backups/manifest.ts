@@ -1,8 +1,9 @@
 /**
- * Manifests and file names (docs/internals/formats.md). A backup exists once its `manifest.json` exists, which
- * describes its first cut. An archive adds a manifest for each later cut, which lists only the new log parts. In every
- * format version, the last field is the CRC of the bytes before it, so corruption isn't mistaken for a different
- * format.
+ * Manifests and file names (docs/internals/formats.md). A manifest describes a cut: one log index per shard, which
+ * together form a consistent state. A backup exists once its first manifest, `manifest.json`, exists. An archive is a
+ * backup that keeps copying the shards' logs. It adds a manifest for each later cut, which lists only the new log
+ * parts. In every format version, a manifest's last field is the CRC of the bytes before it, so corruption isn't
+ * mistaken for a different format.
  */
 import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
@@ -98,8 +99,8 @@ export function dataName(id: string, cut: number, serial: number, kind: string):
 }
 
 /**
- * The name of a cut's manifest, which contains everything needed to list the cut. `fileCount` is the number of files
- * written for the cut.
+ * The file name of a cut's manifest. An archive's later cuts can be listed from these names alone. `fileCount` is the
+ * number of files written for the cut.
  */
 export function cutName({ id, cut, cutMs }: Manifest, fileCount: number): string {
   return cut === 0 ? manifestName(id) : `${id}/${padded(cut)}.${cutMs}.${fileCount}.cut`;

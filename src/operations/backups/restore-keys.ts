@@ -66,7 +66,8 @@ export class KeySelection {
   }
 
   /**
-   * Considers one key of the backup for the restore. `cutMs` is the time on the clock of the key's shard at the cut.
+   * Considers one key of the backup for the restore. `cutMs` is the point in time that is being restored, according to
+   * the clock of the key's shard.
    */
   offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView): void {
     const { prefix, isRebased } = this;
@@ -113,11 +114,12 @@ const BATCH_KEYS_MAX = 1000;
 const IN_FLIGHT_MAX = 8;
 /** The limit for keys that are waiting for their batch to fill up, across all shards. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
-/** Larger values are sent in pieces, because a node may reject messages above 1 MiB. */
+/** A larger value is split across several messages, because a node may reject messages above 1 MiB. */
 const PIECE_BYTES = 960 * 1024;
 
 /**
- * Writing a large collection starts over if the reply to one of its pieces is lost, or if its staging key is evicted.
+ * The maximum number of attempts to write a large collection, which is built piece by piece under a temporary staging
+ * key. An attempt fails if the reply to a piece is lost, or if the staging key is evicted.
  */
 const STAGING_ATTEMPTS_MAX = 8;
 
@@ -187,7 +189,7 @@ export class BatchWriter {
   async send(): Promise<void> {
     if (this.heldBytes > HELD_BYTES_MAX) this.closeAll();
     for (const batch of this.full.splice(0)) {
-      // A node accepts the pieces of only one value at a time.
+      // A node accepts only one value at a time that is split across several messages.
       const isAlone = batch.records.length > PIECE_BYTES;
       await this.untilInFlight(isAlone ? 0 : IN_FLIGHT_MAX - 1);
       const sent: Promise<void> = this.write(batch.shard, batch.records.view(), batch.keys)
@@ -230,7 +232,8 @@ export class BatchWriter {
   }
 
   /**
-   * Splits the batch if the shard rejects it as larger than its whole memory. With a cold tier, the keys can still fit.
+   * Splits the batch if the shard rejects it as larger than its whole memory. The keys may still fit if the shard has a
+   * cold tier, which keeps part of the data on disk.
    */
   private async write(shard: GroupId, records: Uint8Array, keys: number): Promise<void> {
     try {

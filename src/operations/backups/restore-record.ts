@@ -1,4 +1,7 @@
-/** The cluster's record of a restore, which is owned by one run of the command (docs/decisions/0056-restores.md). */
+/**
+ * The cluster's record of an unfinished restore (docs/decisions/0056-restores.md). Only one run of `quorate restore`
+ * owns the record at a time.
+ */
 import { QuorateError } from '../../base/errors/index.js';
 import { EMPTY_BYTES, META_GROUP } from '../../base/index.js';
 import type { RestoreState } from '../../ports/index.js';
@@ -36,7 +39,10 @@ export class RestoreRecord {
     this.state = state;
   }
 
-  /** Finishes the restore. `users` are added in the same call, because this run may lose access afterward. */
+  /**
+   * Finishes the restore. `users` are added in the same call, because once they exist, this run may no longer be
+   * authorized to make another call.
+   */
   async remove(users: Uint8Array = EMPTY_BYTES): Promise<void> {
     await this.store(this.state.id, null, users);
     await this.untilNodesSee((id) => id !== this.state.id);

@@ -51,8 +51,9 @@ export interface KeyVisitor {
 const CHUNK_BYTES = 128 * 1024;
 
 /**
- * Needs as much memory as the shard. Rejects with `BAD_BACKUP`, before the first key, if the state differs from the one
- * recorded at the cut.
+ * Rebuilds the shard up to the cut, which is the log position that the backup captured, and passes each key to
+ * `visitor`. Needs as much memory as the shard. If the rebuilt state doesn't match the recorded hash, rejects with
+ * `BAD_BACKUP` without visiting any key.
  */
 export async function readShard(
   target: Target,
@@ -169,7 +170,10 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
   }
 }
 
-/** A snapshot includes the keys of all databases and tiers, and its reader skips stray keys left by a hand-over. */
+/**
+ * Reads the keys through a snapshot, because a snapshot covers all databases, both in memory and on disk. Its reader
+ * also skips keys that belong to another shard and were left here by a hand-over.
+ */
 async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   const source = kv.snapshot();
   const reader = new SnapshotReader((database, item) => visitor.onKey(database, item.expiryMs, item));

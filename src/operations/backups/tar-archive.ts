@@ -10,8 +10,9 @@ const BLOCK_BYTES = 512;
 const HEADERS_BYTES_MAX = 16 * 1024;
 
 /**
- * Limits the files that a restore reads fully into memory. The limit applies to each `meta` file on its own. Manifests
- * with the same file name in different backups count together.
+ * The size limit for the files that a restore reads fully into memory: `meta` files and manifests. It applies to each
+ * `meta` file separately. For manifests, it applies to the total size of those with the same name, such as the
+ * `manifest.json` files of all backups in the archive.
  */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
 const ENTRIES_MAX = 200_000;

@@ -29,8 +29,8 @@ import {
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
- * Requests run concurrently, because each one to S3 takes a round trip, and an archive has tens of thousands of small
- * parts.
+ * Requests run concurrently, because each S3 request takes a round trip, and an archive (a continuous backup) has tens
+ * of thousands of small pieces of log.
  */
 const REQUESTS_AT_ONCE = 16;
 
@@ -53,7 +53,7 @@ export interface BackupAdapters {
 export interface BackupStore {
   /** The target's name, in a form that works from any working directory. */
   readonly name: string;
-  /** True if files can't be read back, as in a download. */
+  /** True if files can't be read back, as when the backup is streamed to an HTTP client. */
   readonly isWriteOnly?: boolean;
   /** The size of each file, by its name. */
   list(): Promise<ReadonlyMap<string, number>>;
@@ -74,7 +74,7 @@ export interface Catalog {
   readonly sizes: ReadonlyMap<string, number>;
   /** The file names, by backup id. */
   readonly directories: ReadonlyMap<string, readonly string[]>;
-  /** Each backup's first manifest, oldest first. */
+  /** Each backup's `manifest.json`, oldest first. The manifests that an archive adds later aren't included. */
   readonly manifests: readonly Manifest[];
   /** Why a manifest can't be used, by backup id. */
   readonly unreadable: ReadonlyMap<string, QuorateError>;

@@ -1,6 +1,9 @@
 /**
  * A command's claim on the cluster that it copies data into. The claim decides whether the copy is allowed, makes the
  * cluster read-only for everyone else, and detects when it has been revoked (docs/decisions/0058-import-and-follow.md).
+ *
+ * The command stores a random writer token in the `readOnly` setting, and only writes with that token are applied. The
+ * claim is revoked when another command stores its own token, or when the cluster is promoted (made writable again).
  */
 import { count } from '../text.js';
 import { QuorateError } from '../../base/errors/index.js';
@@ -175,8 +178,8 @@ export class Claim {
           throw new QuorateError('REFUSED', 'clients are writing to the cluster', { next: options.advice });
         }
       }
-      // Store the source's name before the first write. However the cluster is later made writable, it then remembers
-      // that it followed this source.
+      // Store the source's name before the first write. The cluster then remembers that it followed this source, no
+      // matter how it is later made writable.
       if (options.follows !== undefined && !this.hasMarked)
         await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;

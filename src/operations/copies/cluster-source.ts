@@ -1,10 +1,10 @@
 /**
- * A Quorate cluster as a mirror's source. Its change feed identifies the changed keys, and a shard whose changes were
- * missed is copied again.
+ * Reads from a Quorate cluster for a `Mirror`, which keeps a target in sync with it. The source's change feed
+ * identifies the changed keys, and a shard whose changes were missed is copied again.
  *
- * A copy works by slot range, so it can miss keys that a hand-over moves at the same time. The copy therefore counts as
- * complete only after a later probe of the change feed shows that no such hand-over happened. Otherwise, all slots are
- * copied.
+ * A copy works by slot range, so it can miss keys that move between shards (a hand-over) while it runs. After the copy,
+ * a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no hand-over,
+ * the copy is complete. If it showed one, all slots are copied.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
@@ -29,7 +29,7 @@ export interface ClusterSourceDeps {
 interface OpenCopies {
   /** The latest copy covers all slots, so it doesn't depend on the shards' ranges. */
   hasAllSlots: boolean;
-  /** The placements that were active when the copies started. */
+  /** The placement rules when the copies started. Each rule keeps a prefix or database in one shard. */
   readonly placements: KeyPlacements;
   /** The time of the first probe after the copies finished. */
   probedAt: number;
@@ -42,7 +42,7 @@ export class ClusterSource implements Source {
   private aheadMs = 0;
   private hasNotedChanging = false;
   private positions: Positions = new Map();
-  /** In milliseconds since the epoch; null until the first probe has returned. */
+  /** All changes up to this time have been received. In milliseconds since the epoch; null until a probe returns. */
   private completeAtMs: number | null = null;
   private copies: OpenCopies | null = null;
 
@@ -111,7 +111,8 @@ export class ClusterSource implements Source {
     this.copies ??= { hasAllSlots: false, placements: bulk.placements, probedAt: Infinity };
     this.copies.hasAllSlots = slots === ALL_SLOTS;
     this.copies.probedAt = Infinity;
-    // With placements, a key may be in a different shard than its hash slot suggests, so prune all slots.
+    // Delete the keys that the source doesn't have. If there are placement rules, check all slots, because a key may be
+    // in a different shard than its hash slot suggests.
     mirror.prune(bulk.placements.isEmpty ? slots : ALL_SLOTS);
     mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, pagesOf(bulk, slots));
   }

@@ -79,7 +79,10 @@ export class ExportWriter {
   }
 }
 
-/** An element with one part is written as a string, and an element with several parts as an array. */
+/**
+ * An element that is one string, such as a set member, is written as that string. An element that consists of several,
+ * such as a hash field and its value, is written as an array.
+ */
 function fieldsOfPiece(piece: Uint8Array): object {
   const jsonOf = (bytes: Uint8Array): unknown => {
     const { text, textBase64 } = fieldOf('text', bytes);
@@ -125,7 +128,7 @@ export class ExportReader {
     return states;
   }
 
-  /** Returns the key from the last line, if that line has no trailing newline. */
+  /** Call this at the end of the input. If the last line had no newline, this parses it and returns its key. */
   finish(): KeyState[] {
     const states: KeyState[] = [];
     this.readLine(Buffer.concat(this.partial), states);

@@ -6,8 +6,8 @@
  * replaces a newer one, and a key can safely be reported any number of times.
  *
  * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, large
- * collections are copied together, with pauses in between. A round that skips a changed large collection doesn't count
- * as progress.
+ * collections are copied together, with pauses in between. A round that skips a changed large collection doesn't
+ * advance `applied`, the position up to which the target is up to date.
  */
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
@@ -35,8 +35,8 @@ export interface Source {
   /** Identifies the source to users and distinguishes it from other sources. Contains no secrets. */
   readonly name: string;
   /**
-   * Reports all changes after the position to the mirror, or makes the mirror copy whatever the position doesn't cover.
-   * Never resolves. It rejects on a failure or when the signal fires.
+   * Tells the mirror about every change since `position`. If some of those changes aren't available, makes the mirror
+   * copy the keys that they may have affected. Never resolves. It rejects on a failure or when the signal fires.
    */
   feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never>;
   /** Returns the keys' current values, in any order. */
@@ -44,8 +44,8 @@ export interface Source {
   /** The position up to which all changes have been reported to the mirror. Null while that is unknown. */
   progress(): SourceProgress | null;
   /**
-   * Called when a promotion is waiting. A source whose feed can miss changes must then scan its keys again before it
-   * reports more progress. Sources with a reliable feed omit this method.
+   * Called when `quorate promote` is waiting for the target to catch up. A source whose feed can miss changes must then
+   * scan its keys again before it reports more progress. Sources with a reliable feed omit this method.
    */
   recheck?(): void;
 }
@@ -56,9 +56,9 @@ type Scan = AsyncGenerator<number>;
 export class Mirror {
   /** The target has everything before this position. Null until the initial copy is complete. */
   applied: SourceProgress | null = null;
-  /** True while a promotion is waiting, so that large collections are copied without pauses. */
+  /** True while `quorate promote` is waiting, so that large collections are copied without pauses. */
   isUrgent = false;
-  /** The keys that had several pieces when they were last read, identified by `largeIdOf`. */
+  /** The large collections, identified by `largeIdOf`. A key is large if its last read returned it in pieces. */
   private readonly large = new Set<string>();
   /** When large collections are next due to be copied, on the target's clock. */
   private largeDueMs = 0;
@@ -113,12 +113,13 @@ export class Mirror {
   }
 
   /**
-   * Deletes the target's keys in these slots that the source doesn't have. Returns false if the target also has keys
-   * from other writers.
+   * Deletes the target's keys in these slots that the source doesn't have. If the target also has keys from other
+   * writers, it isn't scanned for such keys, and the result is false.
    */
   prune(slots: SlotRange): boolean {
     const { target } = this;
-    // Scanning the target won't find skipped keys, so read them again to learn whether the source has deleted them.
+    // Keys that couldn't be copied aren't in the target, so a scan won't find them. Read them again to learn whether
+    // the source has deleted them.
     for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
       this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));

@@ -22,7 +22,10 @@ export async function readOnlyOf(admin: AdminClient): Promise<ReadOnlySetting | 
   return parseReadOnly(settings[0]?.value ?? OFF);
 }
 
-/** Generates a writer token for the setting and for `BulkClient.write`. */
+/**
+ * Generates a writer token. While the `readOnly` setting contains the token, the cluster accepts only writes that carry
+ * it (`BulkClient.write`).
+ */
 export function randomWriterToken(): number {
   return randomInt(1, WRITER_MAX);
 }
@@ -71,7 +74,9 @@ export async function setCopiedUpTo(admin: AdminClient, timeMs: number): Promise
   await admin.call('config', { action: 'set', name: PROGRESS, value });
 }
 
-/** The notes that a follower and `promote` store in the cluster (docs/decisions/0076-verified-copies.md). */
+/**
+ * The notes that `quorate follow` and `quorate promote` store in the cluster (docs/decisions/0076-verified-copies.md).
+ */
 type CopyNote = 'problems' | 'check' | 'followed';
 
 /** Returns null if the note isn't set. */

@@ -3,12 +3,13 @@ import type { KeyState } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf } from '../bytes-text.js';
 import { count } from '../text.js';
 
-/** A key as read from a source. A key with a `type` but no value exists but can't be copied. */
+/** A key as read from a source. If the entry has a `type` but no value, the key exists but can't be copied. */
 export interface SourceEntry extends KeyState {
   /** The type name that Redis' TYPE returns. */
   readonly type?: string;
   /**
-   * Why the key has no value. The default reason is an unsupported type. Earlier pieces of the key must be discarded.
+   * Why the key has no value. The default reason is an unsupported type. If the key is a collection that arrives in
+   * pieces, the pieces received so far must be discarded.
    */
   readonly problem?: string;
 }

@@ -34,7 +34,10 @@ export type KeyStore = Pick<
 >;
 
 export interface TargetOptions {
-  /** The writer token from the `readOnly` setting. 0 if the cluster has other writers, whose keys must be kept. */
+  /**
+   * The token that lets this copy write to a read-only cluster, from the `readOnly` setting. 0 if the cluster has other
+   * writers, whose keys must be kept.
+   */
   readonly writer: number;
   /** If null, every database is copied into the database with the same number. */
   readonly choice: DatabaseChoice | null;
@@ -110,7 +113,7 @@ export class Target {
     const isInside = (key: Uint8Array): boolean =>
       firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot && !this.store.isStaging(key, writer);
     for (const database of choice === null ? DATABASES : [choice.to]) {
-      // With placements, a key may be in a different shard than its hash slot suggests, so scan all slots.
+      // A placement rule can put a key in a different shard than its hash slot suggests. If any exist, scan all slots.
       const slots = this.store.placements.isEmpty ? { firstSlot, lastSlot } : ALL_SLOTS;
       for await (const keys of this.store.keysOf(slots, database))
         yield { database: choice?.from ?? database, keys: keys.filter(isInside) };
@@ -183,7 +186,7 @@ const EXPIRY_MARGIN_MS = 10_000;
  */
 export class KeySample {
   private readonly written = new Map<string, { readonly expiresAtMs: number; readonly size: number }>();
-  /** The length so far of each unfinished collection, keyed by the `key` of its states. */
+  /** The length so far of each unfinished collection, keyed by the `key` array that its pieces share. */
   private readonly sizes = new WeakMap<Uint8Array, number>();
   private stride = 1;
   private seen = 0;

@@ -149,7 +149,7 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
     ];
   }
   const next =
-    'restart the nodes one at a time with --reads quorum. If you want leases, then make the other settings match, and finally restart the nodes with --reads lease';
+    'restart the nodes one at a time with --reads quorum. To go back to leases afterward, first make the other settings match, and then restart the nodes with --reads lease';
   return [
     problem('settings_differ', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
   ];
@@ -157,7 +157,7 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
 
 /**
  * Checks that the nodes agree on one coordinator. If two nodes both lead the meta group, each acknowledges settings
- * and plans that the other never sees. That happens when the meta group was recovered on both
+ * and plans that the other never sees. That happens when `quorate recover-meta` was run on both
  * (docs/decisions/0027-one-cluster-state.md).
  */
 export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {

@@ -25,7 +25,8 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   return nodes.flatMap((node) => {
     const isSilent = dead.has(node.id) || (cluster === null && node.status === null);
-    // A cluster finding already reports this silent node. Check only its cluster secret, which may be the cause.
+    // A cluster finding already reports that this node isn't responding. Check only its cluster secret, which may be
+    // the cause.
     if (isSilent) return checkSecret(node);
     const { id, metrics } = node;
     const failing = checkFailures(node, cluster);
@@ -157,7 +158,10 @@ function* checkConsistency(id: number, metrics: MetricsPage): Iterable<Finding> 
   }
 }
 
-/** If `isNodeDown`, the down node's replicas are lagging too, but that node already has its own finding. */
+/**
+ * `isNodeDown` means that some node in the cluster is down. Replication lag then isn't reported, because that node's
+ * replicas are bound to lag and it already has its own finding.
+ */
 function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
   yield* checkConsistency(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
@@ -216,7 +220,7 @@ function checkFailures({ id, status }: NodeFacts, cluster: ClusterResponse | nul
   return problem('disk_failing', what, drainAdvice(id, cluster), `quorate node drain ${id}`);
 }
 
-/** The advice that accompanies `quorate node drain`, which is rejected if there are too few other nodes. */
+/** Advises draining the node. If there are too few other nodes to allow that, it advises adding one first. */
 function drainAdvice(id: NodeInfo['id'], cluster: ClusterResponse | null): string {
   const first = cluster !== null && isNeeded(cluster, id) ? 'start another node with --join, then ' : '';
   return `${first}drain the node and replace the disk`;
@@ -293,7 +297,7 @@ function* checkDisk(
   }
 }
 
-/** Cluster settings that lower the nodes' own limits. The value `node` means that they aren't set. */
+/** Cluster settings that lower the nodes' own limits. The value `node` means that a node's own limit applies. */
 const LIMITS = ['memory.max', 'memory.maxItems'] as const;
 
 /** When memory is full, either writes are rejected or keys are evicted, depending on the eviction policy. */

@@ -8,7 +8,7 @@ import { problem, type Finding } from './finding.js';
 
 const TOO_FEW = 'too few replicas are alive for a quorum';
 const TOO_FEW_TO_RETIRE =
-  "no keys are affected because it has no slots, but too few replicas are alive to retire it, and its nodes can't be removed until then";
+  "no keys are affected because it has no slots, but too few replicas are alive to retire the shard. Its nodes can't be removed until it is retired";
 
 export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
   const { lost, leaderless, short } = findWeakShards(cluster);
@@ -39,7 +39,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   return [...found, ...findOtherOwnership(cluster, nodes)];
 }
 
-/** The shard has no slots, and no hand-over is filling it. */
+/** The shard has no slots, and no hand-over (a transfer of keys between shards) is filling it. */
 function isEmptied(shard: ShardInfo, { plans }: ClusterResponse): boolean {
   const isTarget = plans.some(({ handOver, endedMs }) => endedMs === 0 && handOver?.target === shard.id);
   return shard.id !== META_GROUP && !hasSlots(shard) && !isTarget;
@@ -51,7 +51,8 @@ function findOtherOwnership(
   nodes: readonly NodeFacts[],
 ): Finding[] {
   const open = plans.find(({ handOver, endedMs }) => handOver !== undefined && endedMs === 0)?.handOver;
-  // A higher epoch comes from a hand-over that started after the coordinator responded.
+  // Skip leaders whose epoch is above the map's version. Their slots come from a hand-over that started after the
+  // coordinator sent this map.
   const leaders = nodes
     .flatMap(replicasOn)
     .filter(({ role, ownership }) => role === 'leader' && (ownership?.epoch ?? 0) <= mapVersion);
@@ -73,8 +74,9 @@ function findOtherOwnership(
 }
 
 /**
- * Reports the request at which a shard's replica halted. If replicas halted at different requests, it reports the
- * latest request, because the other replicas are rebuilt once that one is resolved.
+ * A replica halts when applying a request throws an exception. This reports that request. If the shard's replicas
+ * halted at different requests, it reports the latest, because the other replicas are rebuilt once the replica that got
+ * furthest is running again.
  */
 function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const replicas = nodes.flatMap((node) =>

@@ -102,7 +102,7 @@ export function findInArchive({ cluster }: Facts): Finding[] {
   return [
     problem(
       'archive_behind',
-      `the archive in ${archive.target} has had no new cut for ${durationText(archiveLagMs)}, so that period can't be restored`,
+      `the archive in ${archive.target} has had no new restore point for ${durationText(archiveLagMs)}, so that period can't be restored`,
       'check that `quorate backup archive` is running, and read its output; the target may be full or slow. ' +
         "If you don't expect an archive: quorate config set archive.lagMsMax off",
     ),

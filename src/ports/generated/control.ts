@@ -222,7 +222,7 @@ export interface InitRequest {
   readonly replicas: number;
   readonly waitMs: number;
   readonly allowFewer: boolean;
-  /** If set, the cluster is created only once at least this many servers are waiting to join it. They must include the servers at all of the receiver's `--join` addresses. */
+  /** If set, the cluster is created only once at least this many servers are waiting to join it. Every server in the receiver's `--join` list must be among them. */
   readonly nodes?: number | undefined;
 }
 export const INIT_REQUEST: pb.JsonMessageType<InitRequest> = /* @__PURE__ */ pb.messageType({
@@ -1139,7 +1139,7 @@ export interface AuditResponse {
   readonly isCorrupt: boolean;
   readonly rehashedIndex: number;
   readonly items: number;
-  /** The hashes that the replica retained up to the mark, oldest first. Each is a big-endian u64 index followed by a big-endian u64 hash. */
+  /** The replica's recorded state hashes up to the requested index, oldest first. Each is a big-endian u64 index followed by a big-endian u64 hash. */
   readonly noted: Uint8Array;
 }
 export const AUDIT_RESPONSE: pb.JsonMessageType<AuditResponse> = /* @__PURE__ */ pb.messageType({
@@ -1817,7 +1817,7 @@ export interface CutShard {
   readonly leader: number;
   /** True if a running hand-over is about to give the shard its first slots. */
   readonly isFilling: boolean;
-  /** The cross-shard transactions that are prepared in this shard and were already committed by their home shard, which decides the outcome. Each is a transaction ID of the form DRIVER-SEQUENCE (see docs/decisions/0116-transactions-across-shards.md). */
+  /** The cross-shard transactions that are prepared in this shard and already committed in their home shard. The home shard decides a transaction's outcome. Each ID has the form DRIVER-SEQUENCE, where DRIVER identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
   readonly committed: readonly string[];
   readonly skipped: readonly CutSkipped[];
 }
@@ -2392,7 +2392,7 @@ export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.
 });
 
 export interface HoldResponse {
-  /** The ID of a plan that is moving keys between shards and must finish first, or 0 if there is none. If that plan is still waiting for earlier holds to end, the new hold isn't granted. */
+  /** The ID of a plan that is moving keys between shards and must finish first, or 0 if there is none. If the plan has begun moving keys, the hold is granted anyway. If the plan is still waiting for earlier holds to end, the hold isn't granted, so that new holds can't delay the plan forever. */
   readonly runningPlan: number;
   readonly mapVersion: number;
 }
@@ -2459,7 +2459,7 @@ export interface RestoreState {
   readonly options: string;
   /** True if client requests are rejected during the restore. */
   readonly closesCluster: boolean;
-  /** Progress, counted in the backup's shards. */
+  /** How many of the backup's shards have been restored, and how many it has. */
   readonly shardsDone: number;
   readonly shardsTotal: number;
   /** The number of keys without a TTL in the finished shards. */
@@ -2502,7 +2502,7 @@ export type RestoreStateAction = keyof typeof RESTORE_STATE_ACTION;
 
 export interface RestoreStateRequest {
   readonly action: RestoreStateAction;
-  /** The ID of the restore state that this request replaces, or empty if no restore is in progress. */
+  /** The ID of the restore that the caller expects to be in progress, or empty if it expects none. */
   readonly expected: string;
   /** If unset, the restore is marked as finished. */
   readonly restore: RestoreState | null;
@@ -2958,7 +2958,7 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
 export interface HandOverInfo {
   /** waiting, creating, copying, cleaning or over. */
   readonly phase: string;
-  /** Shard IDs. Both are 0 for a placement, which can involve all shards. In a dry run of a split, `target` is 0. */
+  /** Shard IDs. Both are 0 in a `place` plan, which can involve all shards. In a dry run of a split, `target` is 0. */
   readonly source: number;
   readonly target: number;
   readonly firstSlot: number;
@@ -3043,7 +3043,7 @@ export interface MoveInfo {
   readonly sentBytes: number;
   readonly entriesBehind: number;
   readonly bytesPerSecond: number;
-  /** The estimated time until the new replica has received the checkpoint or, after that, caught up with the log. 0 if unknown. In a dry run, it is the time from the plan's start until the replica has the checkpoint. */
+  /** The estimated time until the new replica has received the checkpoint. Once it has, the estimated time until it has caught up with the log. 0 if unknown. In a dry run, it is the time from the plan's start until the replica has the checkpoint. */
   readonly leftMs: number;
 }
 export const MOVE_INFO: pb.JsonMessageType<MoveInfo> = /* @__PURE__ */ pb.messageType({
@@ -3158,7 +3158,7 @@ export const MIGRATE_SHARD_REQUEST: pb.JsonMessageType<MigrateShardRequest> = /*
 
 export interface SplitShardRequest {
   readonly group: number;
-  /** The new shard's first slot. By default, the cluster picks the slot that divides the data in half. If the shard has too little data for that, it divides the load, or else the slots. */
+  /** The new shard's first slot. By default, the cluster picks the slot that divides the data in half. If the shard has too little data for that, the cluster halves the load instead. With too little load as well, it halves the slot range. */
   readonly at: number;
   /** The number of equal parts to split the shard into, if `at` isn't set. This call splits off one part, and the response's `later` lists the remaining splits. Default: 2. */
   readonly parts: number;
@@ -3295,7 +3295,7 @@ export interface SkipRequestRequest {
   /** The log entry's index, and the request's 0-based position in that entry. */
   readonly index: number;
   readonly position: number;
-  /** The nodes whose replicas should be abandoned, even though they may have applied the request. */
+  /** Permanently lost nodes. Their replicas are abandoned, even though they may have applied the request. */
   readonly withoutNodes: readonly number[];
   /** Only check whether the request can be skipped. */
   readonly dryRun: boolean;
@@ -4047,7 +4047,7 @@ export const TRANSACTIONS_RESPONSE: pb.JsonMessageType<TransactionsResponse> = /
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { stuck: pb.listSchema(STUCK_TRANSACTION.schema(use)), stuckTotal: pb.SCALAR_SCHEMAS.uint32, conflicts: pb.SCALAR_SCHEMAS.uint64, windowMs: pb.SCALAR_SCHEMAS.uint64, contended: pb.listSchema(CONTENDED_KEY.schema(use)), silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
-/** One shard's part of a transaction. Its keys stay locked until the shard gets the outcome from the transaction's home shard. */
+/** One shard's part of a transaction. Its keys stay locked until the shard gets the outcome from `home`, the shard that records whether the transaction committed. */
 export interface StuckTransaction {
   readonly shard: number;
   readonly home: number;
@@ -4246,7 +4246,7 @@ export interface UsageResponse {
   /** The node's `memory.max` and `memory.maxItems` settings, or 0 for no limit. */
   readonly memoryBytesMax: number;
   readonly memoryItemsMax: number;
-  /** The free disk space above the reserve, and the rate at which it has recently been shrinking. */
+  /** The disk space left before the node rejects writes, and the rate at which it has recently been shrinking. */
   readonly diskSpareBytes: number;
   readonly diskBytesPerHour: number;
   /** The shards that this node leads, except those without slots. */
@@ -4793,10 +4793,10 @@ export const CONTROL_SERVICE = {
   upgrade: { path: '/quorate.v1.Control/Upgrade', request: UPGRADE_REQUEST, response: UPGRADE_RESPONSE },
   /** Lists or changes users, roles and tokens. */
   users: { path: '/quorate.v1.Control/Users', request: USERS_REQUEST, response: USERS_RESPONSE },
-  /** Used between nodes. Stores a new user table, unless the table has changed in the meantime. */
+  /** Used between nodes. Stores a new user table, unless the stored table has changed since the caller read it. */
   storeUsers: { path: '/quorate.v1.Control/StoreUsers', request: STORE_USERS_REQUEST, response: STORE_USERS_RESPONSE },
   status: { path: '/quorate.v1.Control/Status', request: STATUS_REQUEST, response: STATUS_RESPONSE },
-  /** Returns this node's own records about a key. See docs/decisions/0050-who-deleted.md. */
+  /** Returns what this node knows about why a key is missing, such as recent requests to delete it. See docs/decisions/0050-who-deleted.md. */
   traceKey: { path: '/quorate.v1.Control/TraceKey', request: TRACE_KEY_REQUEST, response: TRACE_KEY_RESPONSE },
   /** Checks whether every group would keep its quorum if a node stopped. Works on any member, even without a coordinator. */
   canStop: { path: '/quorate.v1.Control/CanStop', request: CAN_STOP_REQUEST, response: CAN_STOP_RESPONSE },
@@ -4827,10 +4827,10 @@ export const CONTROL_SERVICE = {
   backupLog: { path: '/quorate.v1.Control/BackupLog', request: BACKUP_LOG_REQUEST, response: BACKUP_LOG_RESPONSE },
   /** Sent to every node. Retains the log entries that a backup still has to read. */
   backupKeep: { path: '/quorate.v1.Control/BackupKeep', request: BACKUP_KEEP_REQUEST, response: BACKUP_KEEP_RESPONSE },
-  /** Sent to the meta group's leader. These record a completed backup and an archive's latest cut. */
+  /** Sent to the meta group's leader. BackupDone records a completed backup. ArchiveProgress records the latest cut of an archive (a continuous backup). */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
   archiveProgress: { path: '/quorate.v1.Control/ArchiveProgress', request: ARCHIVED_CUT, response: BACKUP_DONE_RESPONSE },
-  /** Sent to the meta group's leader. Takes, renews or releases a hold, which delays splits, merges and other moves of keys between shards (hand-overs) during a restore. See docs/decisions/0115-changing-shards.md. */
+  /** Sent to the meta group's leader. Takes, renews or releases a hold. A restore uses a hold to delay hand-overs, which are splits, merges and other moves of keys between shards. See docs/decisions/0115-changing-shards.md. */
   holdHandOvers: { path: '/quorate.v1.Control/HoldHandOvers', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Reads the state of a restore on any node, or changes it on the meta group's leader. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },

@@ -134,8 +134,8 @@ export function groupsOf(members: readonly ClusterMember[]): GroupId[] {
 }
 
 /**
- * Returns a function that finds a group's current leader: the member that a majority of the voters follow, on its side
- * of any partition.
+ * Returns a function that finds a group's current leader: the member that a majority of the voters follow. During a
+ * partition, only followers on the member's own side count.
  */
 export function findLeaders(members: readonly ClusterMember[]): (group: GroupId) => ClusterMember | null {
   const all = members.flatMap((member) =>

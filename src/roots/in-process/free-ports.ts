@@ -3,7 +3,8 @@
  *
  * Port 0 wouldn't work. A node advertises its addresses before it listens, and an ephemeral port can be reused by any
  * outgoing connection as soon as the node is killed. The ports are therefore allocated in blocks above Linux's
- * ephemeral range. A block belongs to the process that listens on its first port.
+ * ephemeral range. A process reserves a block by listening on the block's first port. The node's listeners use the
+ * remaining ports.
  */
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';

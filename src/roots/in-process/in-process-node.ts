@@ -50,7 +50,10 @@ export interface InProcessNodeDeps {
   readonly joinToken?: string | undefined;
   /** Modifies the ports (the interfaces to the clock, disk and network) before they are passed to the node. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
-  /** Called when the node's in-memory cluster is lost. The owner should kill the node and start a new one. */
+  /**
+   * Called when a cluster that keeps its data only in memory has lost most of a group's replicas for good. The owner
+   * should kill the node and start a new one.
+   */
   readonly onClusterLost: () => void;
 }
 

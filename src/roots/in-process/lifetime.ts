@@ -3,8 +3,8 @@
  * and closes everything that the node had open. A node can therefore be killed, or fail, while the application keeps
  * running.
  *
- * Invariants: once `end` has been called, no guarded callback runs and no new work starts. When `end` resolves, no work
- * is in progress and every held resource is closed.
+ * Invariants: once `end` has been called, no callback wrapped by `guard` runs and no new work starts. When `end`
+ * resolves, no work is in progress and every resource registered with `hold` is closed.
  */
 import type { Socket } from 'node:net';
 

@@ -2,8 +2,8 @@
  * `quorate/express-session`: a store for express-session. See docs/guides/adapters.md for examples.
  *
  * A request may still be running when its user logs out. When that request finishes, it touches or saves the session
- * that it read. Neither operation brings the session back, because only a session that has never been in the store can
- * create its key.
+ * that it read. Neither operation brings the session back, because a session that came from the store is written only
+ * if its key still exists.
  */
 import type { CacheClient, Duration } from '../../sdk.js';
 import { checkClient, checkPrefix, entriesOf, keysOf } from './prefixed-keys.js';
@@ -57,8 +57,8 @@ export function createSessionStore<Store extends BaseStore>(
 
   class QuorateStore extends (expressSession.Store as abstract new () => BaseStore) {
     /**
-     * Carries the stored id over to the new object. express-session copies the result of `get` into this object, and
-     * saves it later.
+     * express-session calls this to copy the result of `get` into a new session object, which it saves later. The copy
+     * needs its own entry in `storedIds`.
      */
     override createSession(request: never, stored: never): object {
       const session = super.createSession(request, stored);

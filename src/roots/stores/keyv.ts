@@ -11,7 +11,7 @@ import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
 export class KeyvQuorate {
   /** The store claims to be Redis, because Keyv offers `iterator()` only for dialects on its built-in list. */
   readonly opts = { dialect: 'redis' };
-  /** Set by Keyv, so each `Keyv` needs its own store. The stores can share one client. */
+  /** A `Keyv` writes its namespace here, so two of them can't share a store. The stores can share one client. */
   namespace: string | undefined;
 
   /** Throws INVALID_ARGUMENT if `cache` isn't a client. */
@@ -19,7 +19,7 @@ export class KeyvQuorate {
     checkClient(cache);
   }
 
-  /** Returns the string that Keyv serialized the value to. Keyv's types call it `Value`. */
+  /** Returns the value as Keyv serialized it. That is always a string, although Keyv's types call it `Value`. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
     return (await this.cache.get(this.prefix + key, { as: 'string' })) as Value | undefined;
   }

@@ -1,5 +1,6 @@
 /**
- * Parses and formats rules by key prefix. The meta group stores each rule as a cluster setting:
+ * Parses and formats prefix rules, which set options for all keys with a given prefix. The meta group stores each rule
+ * as a cluster setting:
  *
  *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true
  */
@@ -22,7 +23,7 @@ export interface PrefixRule {
   readonly ttlMs: number | null;
   /** The memory limit for all shards together. */
   readonly maxMemoryBytes: number | null;
-  /** The limit for keys that move to disk when memory is full, for all shards together. */
+  /** The disk space limit for keys that move to disk when memory is full, for all shards together. */
   readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
   /** Whether a popped element is put back if the node that popped it crashes before replying. */
@@ -118,7 +119,7 @@ export interface RuleReport extends PrefixRule {
   /** The bytes in memory. */
   readonly usedBytes: number;
   readonly diskBytes: number;
-  /** The number of keys in both tiers, and how many of them are on disk. */
+  /** The total number of keys, and how many of them are on disk. */
   readonly keys: number;
   readonly coldKeys: number;
   /** The number of shards in which the rule is active and has been applied to all existing keys. */

@@ -1,7 +1,9 @@
 /**
- * Names checkpoint files and tracks which of them must not be deleted yet. These are files that are being streamed
- * (reference counted), written or received, files that aren't recorded in the log yet, and partially received files
- * whose transfer may resume.
+ * Names checkpoint files and tracks which of them must not be deleted yet:
+ *
+ * - files that are being streamed (reference counted), written or received
+ * - files that aren't recorded in the log yet
+ * - partially received files whose transfer may resume
  */
 import { assert, type GroupId, type LogIndex, type MonoMs, type Term } from '../../base/index.js';
 import type { CheckpointPointer, TransferIdentity } from '../api.js';
@@ -43,7 +45,7 @@ export class CheckpointsInUse {
   }
 
   /**
-   * Protects a file that is about to get its final name from deletion. The protection lasts until a checkpoint at least
+   * Call this before a file gets its final name. The file is then protected from deletion until a checkpoint at least
    * as new has been recorded.
    */
   beginFile(group: GroupId, file: string): void {

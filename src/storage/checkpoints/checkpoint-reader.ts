@@ -412,7 +412,7 @@ class PrefixScan {
   }
 }
 
-// Dependencies for streaming a checkpoint file to another replica. Opening a stream reads only the header and footer,
+// A stream reads a checkpoint file that is being sent to another replica. Opening it reads only the header and footer,
 // which contain the metadata and the file's CRC. The receiver verifies every byte.
 
 interface StreamDeps {

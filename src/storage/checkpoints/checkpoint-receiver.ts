@@ -1,7 +1,7 @@
 /**
  * Receives a checkpoint file from another node. Chunks are appended to a temporary file whose name identifies the
- * transfer. The complete file gets its final name only if it has the announced CRC and passes the same checks as a
- * load. An out-of-order chunk is rejected and has no effect.
+ * transfer. The complete file gets its final name only if it has the announced CRC and passes the checks that are made
+ * when a checkpoint is loaded. An out-of-order chunk is rejected and has no effect.
  *
  * If a transfer is interrupted, the file is kept, and the next transfer of the same file resumes after its valid
  * prefix. A complete file that fails verification is deleted.
@@ -174,7 +174,7 @@ function aborted(): StorageError {
   return new StorageError('ABORTED', 'the checkpoint transfer was aborted');
 }
 
-/** Throttled work pauses for this many milliseconds after each millisecond that it runs. */
+/** Milliseconds of pause per millisecond of throttled work. */
 const PAUSE_MS = 3;
 
 /**

@@ -1,7 +1,8 @@
 /**
- * Writes a checkpoint file in slices. Each slice takes a chunk from the source and compresses it, then yields to other
- * work. The file has a temporary name until all of it is durable, and is then published with a rename and a directory
- * fsync. A crash before that leaves a temporary file, never a partial checkpoint.
+ * Writes a checkpoint file in slices. The source is a snapshot of the state machine. Each slice takes a chunk from the
+ * source and compresses it into a frame, then yields to other work. The file has a temporary name until all of it is
+ * durable, and is then published with a rename and a directory fsync. A crash before that leaves a temporary file,
+ * never a partial checkpoint.
  */
 import { ByteWriter, EMPTY_BYTES, InvariantError } from '../../base/index.js';
 import { encodeCheckpointFooter, encodeCheckpointHeader, encodeFrameSection } from '../../codec/index.js';
@@ -206,7 +207,8 @@ class BodyWriter {
     }
     const nowMs = clock.monoMs();
     const bytesPerSecond = pace === 'throttled' ? THROTTLED_BYTES_PER_SECOND : BYTES_PER_SECOND;
-    // Cancel the wait when speeding up. After a large value, the wait at the slower rate can last for seconds.
+    // When the rate goes up, cancel any wait that was computed at the slower rate. After a large value, that wait can
+    // last for seconds.
     if (bytesPerSecond > this.bytesPerSecond) this.dueMs = Math.min(this.dueMs, nowMs);
     this.bytesPerSecond = bytesPerSecond;
     const aheadMs = this.dueMs - nowMs;
@@ -250,7 +252,7 @@ class BodyWriter {
     return out.length === 0 ? null : out.view();
   }
 
-  /** Compresses a large chunk, and returns the section that precedes its frame. */
+  /** Compresses a large chunk, and returns only the frame's header. The compressed bytes follow in later slices. */
   private packLarge(plain: Uint8Array): Uint8Array {
     this.largePlain = null;
     this.largePacked = this.deps.compressor.compress(plain);
@@ -268,7 +270,7 @@ class BodyWriter {
     out.bytes(packed);
   }
 
-  /** Counts a frame, and returns the section that precedes it. */
+  /** Counts a frame, and returns its header: a section with the frame's number, lengths and checksums. */
   private sectionOf(plain: Uint8Array, packed: Uint8Array): Uint8Array {
     return encodeFrameSection(this.frames++, packed, plain, this.deps.crc32);
   }

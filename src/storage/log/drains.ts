@@ -1,10 +1,10 @@
 /**
  * A drain moves the log's recent changes from memory to the LevelDB stores, which frees space in the journal. It also
- * deletes old generations, the stores that hold the entries (docs/decisions/0098-journal-and-generations.md). A drain
- * has these steps, and it is safe to crash after any of them:
+ * deletes old generations. A generation is one of the stores that hold log entries
+ * (docs/decisions/0098-journal-and-generations.md). A drain has these steps, and it is safe to crash after any of them:
  *
  *   1. Write the entries to the current generation, and sync it.
- *   2. Write the state that refers to those entries, and sync it.
+ *   2. Write the log's other records, which refer to those entries, to the state store, and sync it.
  *   3. Release the journal segment for reuse.
  *   4. Delete the generations that the new state doesn't refer to.
  *
@@ -41,8 +41,8 @@ export class Drains {
   private readonly queue: (() => void)[] = [];
   private removalsInFlight = 0;
   /**
-   * The stage of the current relocation, which copies an old generation's remaining runs to the current generation. The
-   * runs are first read into memory, and then wait for a drain.
+   * The stage of the current relocation, which copies an old generation's remaining runs to the current generation. A
+   * run is a range of consecutive entries (run.ts). The runs are first read into memory, and then wait for a drain.
    */
   private relocation: 'none' | 'reading' | 'read' = 'none';
   private cancelRelocationTimer: CancelTimer | null = null;
@@ -159,7 +159,8 @@ export class Drains {
     runSteps(steps, (error) => {
       this.relocation = 'read';
       if (error instanceof StorageError) {
-        // Don't mark the replica as suspect here. That happens when it needs the corrupt entry, or at the next startup.
+        // Don't mark the replica as suspect (possibly corrupt) here. That happens when the replica needs the corrupt
+        // entry, or at the next startup.
         sparse.isDamaged = true;
         this.deps.logger.error('corrupt log records', { error: error.message });
       } else this.failure ??= error;

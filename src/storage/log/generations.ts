@@ -1,8 +1,11 @@
 /**
  * Generations are the LevelDB stores that hold the log's entries (docs/decisions/0098-journal-and-generations.md). Only
- * the current generation is written to, with ascending keys. Older generations are opened on demand for reading, and
- * each is deleted as a whole. The entries are tracked in runs (run.ts) and stored in packs, which are records of
- * consecutive entries.
+ * the current generation is written to, with ascending keys. Older generations are called closed. Their stores are
+ * opened on demand for reading, and each is deleted as a whole.
+ *
+ * A run is a range of consecutive entries from one group and one term (run.ts). Its entries are stored in records
+ * called packs. A drain writes runs from memory to the current generation, and then writes the records that refer to
+ * those runs to the state store (drains.ts).
  *
  * Corrupt data is always reported as an error and never returned as an entry.
  */
@@ -72,8 +75,8 @@ export class Generation {
 export class Generations {
   private readonly all = new Map<number, Generation>();
   /**
-   * The generation that drains write to, or null until the first drain with entries. A generation from before the
-   * restart isn't reused, because it may contain packs that no run refers to.
+   * The generation that is being written to, or null until the first drain that has entries. A generation from before
+   * the restart isn't reused, because it may contain packs that no run refers to.
    */
   private current: Generation | null = null;
   private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
@@ -139,7 +142,8 @@ export class Generations {
     if (first === undefined) return done(null);
     const { crc32, timers, files, logDirectory } = this.deps;
     const { store: lazy } = this.generationOf(first.generation);
-    // Capture the packs now. The runs may be trimmed during the write, but this drain's state refers to all of them.
+    // Capture the packs now. The runs may be trimmed during the write, but the records that this drain writes to the
+    // state store still refer to all of the packs.
     const packs = runs.flatMap(({ packs, number, group }) =>
       must(packs, 'packs of a placed run').map((pack) => pack.records(number, group, crc32)),
     );
@@ -167,14 +171,18 @@ export class Generations {
 
   // ---- freeing space ---------------------------------------------------------------------------------------------
 
-  /** Returns the closed generations that have no runs. They can be deleted once the current state is durable. */
+  /**
+   * Returns the closed generations that have no runs. They can be deleted once the state store has durably recorded
+   * that their runs are gone.
+   */
   findUnused(): Generation[] {
     return [...this.all.values()].filter((each) => each !== this.current && each.runs.size === 0);
   }
 
   /**
-   * Deletes the generations that the stored state doesn't refer to. Otherwise every startup that fails on a full disk
-   * would leave another one behind. Errors are ignored, because the next startup tries again.
+   * Called at startup. Deletes the generations that the state store doesn't refer to. Each startup may create a new
+   * generation, so startups that keep failing on a full disk would otherwise pile them up. Errors are ignored, because
+   * the next startup tries again.
    */
   removeOrphans(done: Done): void {
     const orphans = [...this.all.values()].filter((each) => !each.wasHeld);
@@ -287,7 +295,7 @@ export class Generations {
   private verifyRuns(store: OrderedStore, runs: Run[], unverified: Map<Run, LogIndex>, done: Done): void {
     runs.sort((a, b) => a.number - b.number);
     const byNumber = new Map(runs.map((run) => [run.number, run]));
-    // Each page starts at the first unverified entry, and ends before the next run that doesn't need verification.
+    // Each scan starts at the first unverified entry, and ends before the next run that doesn't need verification.
     const verifyFrom = (position: number): void => {
       while (position < runs.length && !unverified.has(runs[position] as Run)) position++;
       const first = runs[position];
@@ -370,7 +378,7 @@ class FoundEntries {
   }
 }
 
-/** Reads about `bytesMax` bytes of packs, including all pieces of each pack. */
+/** Reads about `bytesMax` bytes of whole packs. A large pack is stored in pieces, and all of them are read. */
 function scanPacks(
   store: OrderedStore,
   gte: Uint8Array,

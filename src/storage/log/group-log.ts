@@ -6,8 +6,10 @@ import type { RunTable } from './run-table.js';
 import type { Run } from './run.js';
 
 /**
- * Invariant: `runs` covers the entries in (truncatedIndex, lastIndex], in order. There may be gaps during recovery,
- * until it truncates the log at the first gap.
+ * A run is a range of consecutive entries from one term (run.ts).
+ *
+ * Invariant: `runs` covers the entries in (truncatedIndex, lastIndex], in order. Gaps are possible only during
+ * recovery, which then truncates the log at the first gap.
  */
 export class GroupLog implements HardState {
   replica: ReplicaId = 0;

@@ -1,6 +1,7 @@
 /**
  * The write-ahead journal, a preallocated file that is used as a ring buffer
- * (docs/decisions/0098-journal-and-generations.md).
+ * (docs/decisions/0098-journal-and-generations.md). Log changes are written to it in batches. A drain later writes the
+ * same changes to LevelDB, which frees their space in the journal (drains.ts).
  *
  * Invariants:
  * - The file's size never changes, so a sync doesn't have to write metadata.
@@ -124,7 +125,7 @@ export class Journal {
     else file.write(offset, bytes, (error) => (error ? done(error) : file.sync(done)));
   }
 
-  /** The batches before `position` are durable in the stores. */
+  /** The batches before `position` are durable in LevelDB. */
   onDrained(position: number): void {
     this.drainedPosition = position;
   }

@@ -102,7 +102,7 @@ export class NodeLogStore implements LogStore {
     this.writer.flushRecovered(done);
   }
 
-  /** Called once the store is ready. From then on, fsynced batches advance the watermark. */
+  /** Called once the store is ready. From then on, the watermark file tracks the last fsynced batch. */
   attachWatermark(watermark: Watermark): void {
     this.writer.watermark = watermark;
   }
@@ -183,7 +183,7 @@ export class NodeLogStore implements LogStore {
     log.replica = replica;
     this.records.replica(group, replica);
     this.writer.put();
-    // Rewrite every record that describes the group, because a suspect replica's records may be corrupt.
+    // Rewrite every record that describes the group, because the old replica's records may be corrupt.
     this.records.truncation(group, truncatedIndex, truncatedTerm);
     this.writer.put();
     this.writer.delete(group, RecordKind.suspect);
@@ -397,7 +397,7 @@ export class NodeLogStore implements LogStore {
     }
     assert(lo <= log.lastIndex, `group ${group}: fetch at ${lo} is beyond the last index ${log.lastIndex}`);
     this.deps.generations.read(log.runOf(lo), lo, hi, bytesMax, (error, entries) => {
-      // The log was truncated or replaced by a snapshot during the scan, or the group has a new replica.
+      // The log was truncated or replaced by a snapshot during the read, or the group has a new replica.
       if (this.logs.get(group) !== log || lo <= log.truncatedIndex) return done(null, null);
       if (error instanceof StorageError) this.corruptRecords.inc();
       done(error, entries);

@@ -2,7 +2,7 @@
  * Group commit: collects the changes from all groups into batches, and makes the batches durable one at a time.
  *
  *   change ─► open batch ─ flush ─► one synced write to the journal ─► done ─► watermark
- *      └────► runs and state in memory ─ enough has accumulated ─► drain (drains.ts)
+ *      └────► entries and state in memory ─ once enough has accumulated ─► drain to LevelDB (drains.ts)
  *
  * Invariants:
  * - Only one batch is in flight, so batches are never reordered. Meanwhile, changes go into the next batch.
@@ -32,8 +32,8 @@ const DRAIN_DELAY_MS = 10_000;
 
 /**
  * A drain is also due when the undrained batches, excluding padding, reach this fraction of a journal segment. Smaller
- * drains save memory. The process retains several times a drain's size, because each thread that writes to LevelDB has
- * its own malloc arena, which never shrinks.
+ * drains save memory. After a drain, the process holds on to several times as much memory as the drain wrote, because
+ * each thread that writes to LevelDB has its own malloc arena, which never shrinks.
  */
 const DRAIN_DATA_SHARE = 1 / 2;
 

@@ -1,11 +1,11 @@
 /**
- * Records that entire replicas may have been lost along with part of the log. If batches are missing, the absence of a
- * group's records proves nothing, because this node may have had a replica of that group that voted and acknowledged
- * entries. Recreating that replica with the same id could let it vote twice. After such a loss, the first attempt to
- * create a replica of each group is therefore rejected. The group's leader then chooses a new id that this node has
- * certainly never used.
+ * Records that entire replicas may have been lost along with part of the log. If batches of log writes are missing,
+ * this node may have had a replica of a group even though the log has no records of that group. That replica may have
+ * voted and acknowledged entries. Recreating that replica with the same id could let it vote twice. After such a loss,
+ * the first attempt to create a replica of each group is therefore rejected. The group's leader then chooses a new id
+ * that this node has certainly never used.
  *
- * Stored as a node value, in which group 2^32 - 1 stands for all unlisted groups:
+ * The record is stored with `LogStore.putNodeValue`. Group 2^32 - 1 stands for all unlisted groups:
  *
  *   u8 1 | (u32 group, u32 highest rejected replica id)…
  */

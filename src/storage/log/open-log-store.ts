@@ -4,11 +4,12 @@
  *   1. Read FORMAT, and reject an unsupported format before touching anything.
  *   2. Open the state store. Its lock keeps other processes out.
  *   3. Write FORMAT if it doesn't exist.
- *   4. Read the state, watermark and journal, replay the journal, and verify the entries after the checkpoints
- *      (recovery.ts).
- *   5. Write the first batch as a drain. It contains the journal's contents, the suspect marks and any log truncations,
- *      and is durable before any replica starts. After a crash in this step, the next startup finds the same suspect
- *      replicas, either from the marks or by detecting the same corruption again.
+ *   4. Read the state store, the journal (the write-ahead file) and the watermark (the number of the last fsynced
+ *      batch). Replay the journal, and verify the entries after the checkpoints (recovery.ts).
+ *   5. Write the first batch straight to LevelDB (a *drain*). The batch contains the journal's contents, any log
+ *      truncations, and a mark for each replica that may have lost data (a *suspect* replica). It is durable before any
+ *      replica starts. After a crash in this step, the next startup finds the same suspect replicas, either from the
+ *      marks or by detecting the same corruption again.
  *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';

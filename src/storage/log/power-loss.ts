@@ -4,7 +4,7 @@
  * boot id, which changes on every reboot. If only the process was killed, its writes are still in the page cache.
  * On a system without a boot id, a loss is detected from the leader's messages (group/lost-entries.ts).
  *
- * Stored as a node value:
+ * The log store keeps the boot id as a node-level value (`putNodeValue`):
  *
  *   u8 1 | string16 boot id during which writes weren't fsynced, or '' if all writes are durable
  */
@@ -32,7 +32,10 @@ export function decodeUnsynced(bytes: Uint8Array | undefined): string {
   return r.string16();
 }
 
-/** Returns the reason to store for a replica that a power loss made suspect. It must match `REASON`. */
+/**
+ * A power loss makes a replica suspect (it may have lost data). Returns the text that is stored as the reason. The text
+ * must match `REASON`.
+ */
 export function powerLossReason(bootId: string): string {
   return `power was lost while log.sync was off (found in boot ${bootId}): acknowledged writes may be missing`;
 }

@@ -1,9 +1,11 @@
 /**
- * Recovers a node's log from its state store and journal, following the rules in docs/internals/formats.md. A loss that
- * could affect any group makes all of the node's replicas suspect. Corruption within one group makes only that group's
- * replica suspect, and its log is truncated just before the first corrupt entry.
+ * Recovers a node's log from its state store and journal, following the rules in docs/internals/formats.md. A replica
+ * that may have lost data is marked as suspect, so that it is replaced. A loss that can't be traced to one group makes
+ * all of the node's replicas suspect. Corruption within one group makes only that group's replica suspect, and its log
+ * is truncated just before the first corrupt entry.
  *
- * All results are recorded as changes to the state and the runs, which the first drain writes.
+ * Recovery writes nothing to disk itself. It buffers its changes in the state store and in the runs (ranges of
+ * consecutive log entries, see run.ts). The first drain, which writes buffered changes to LevelDB, then stores them.
  */
 import {
   isImplausible,
@@ -83,7 +85,7 @@ export class LogRecovery {
     for (const group of this.groups.values()) group.truncate();
   }
 
-  /** Whether the previous run stopped with client writes that hadn't been fsynced. */
+  /** Whether the node last stopped with client writes that hadn't been fsynced. */
   get hasUnsynced(): boolean {
     return this.unsyncedIn !== '';
   }
@@ -151,13 +153,13 @@ export class LogRecovery {
     return Math.max(watermark.kind === 'batch' ? watermark.batch : 0, journal.batches.at(-1)?.durable ?? 0);
   }
 
-  /** Returns the reason why any group's changes may be missing, or null if nothing was lost. */
+  /** Describes a loss that could affect any group. Returns null if there is no such loss. */
   private findLoss(isBlank: boolean): string | null {
     const { state, journal, watermark } = this.found;
     if (this.lastDurable > this.lastReplayed)
       return `log batch ${this.lastReplayed + 1} is missing or corrupt, but batch ${this.lastDurable} was durable`;
-    // The log is blank and has no watermark, so the first startup was interrupted. A node writes no data until the
-    // watermark exists, so nothing was lost.
+    // The watermark file records the last fsynced batch. A blank log without one means that the first startup was
+    // interrupted. A node writes no data until the watermark exists, so nothing was lost.
     if (isBlank && watermark.kind !== 'batch') return null;
     if (watermark.kind === 'absent') return 'the watermark file is missing';
     if (watermark.kind === 'damaged') return 'the watermark file is corrupt';
@@ -197,7 +199,7 @@ export class LogRecovery {
       delete: ignore,
     };
     // If the state store has no drain mark (`lastReplayed` is 0), it is unknown which batches were already drained.
-    // Only the last gap-free sequence of batches is then sure to have no outdated values.
+    // In that case, use only the batches after the journal's last gap, because earlier ones may have outdated values.
     const { batches } = this.found.journal;
     const isAfterGap = ({ number }: JournalBatch, i: number): boolean =>
       batches[i - 1]?.number !== number - 1;
@@ -249,7 +251,7 @@ class GroupRecovery {
   private hardState: HardState | null = null;
   private configuration: { index: LogIndex; configuration: Configuration } | null = null;
   private truncation: { index: LogIndex; term: Term } | null = null;
-  /** The suspect reason that an earlier run stored. */
+  /** The suspect reason that was stored before this startup. */
   private storedReason: string | null = null;
   /** The first problem that this recovery has found. */
   private problem: string | null = null;
@@ -292,7 +294,7 @@ class GroupRecovery {
   /** Drops the entries before the truncation point, which replaying the journal doesn't do. */
   truncate(): void {
     const { log, truncation } = this;
-    // Count runs only now, because replaying the journal may have dropped them.
+    // Runs count as intact records only if they remain after the journal has been replayed.
     this.hasIntactRecords ||= log.runs.length > 0;
     if (truncation !== null) return log.truncate(truncation.index, truncation.term);
     // The start of the log is unknown, so only the newest checkpoint can be used.

@@ -1,6 +1,10 @@
 /**
- * Modifies the runs (run.ts) of all groups. It keeps each run's record in the state store up to date, along with each
- * generation's list of runs and their total size.
+ * Modifies the runs of all groups. A run is a range of consecutive log entries from one group and one term (run.ts).
+ * Its entries start in memory, in records called packs. A drain (drains.ts) later writes the packs to a generation,
+ * which is one of the log's LevelDB stores.
+ *
+ * This class keeps each run's record in the state store (state-store.ts) up to date, along with each generation's list
+ * of runs and their total size.
  */
 import { ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
 import {
@@ -79,13 +83,17 @@ export class RunTable {
     run.isOpen = false;
   }
 
-  /** Removes a run from its generation. `packs` contains its entries, which the next drain writes. */
+  /**
+   * Moves a run from its old generation back into memory. `packs` contains the run's entries, which the next drain
+   * writes to the current generation.
+   */
   relocate(run: Run, packs: EntryPack[]): void {
     this.forget(run);
     run.generation = 0;
     run.packs = packs;
-    // Use the exact size. After trimming, `bytes` is only an estimate. If it were too low, the run's next generation
-    // would look mostly empty too, and the run would be relocated again.
+    // Use the exact size. After trimming, `bytes` is only an estimate. Runs are relocated out of mostly empty
+    // generations. If `bytes` were too low, the new generation would look mostly empty too, and the run would be
+    // relocated again.
     run.bytes = run.packedBytes;
     this.unplaced.push(run);
   }

@@ -6,6 +6,9 @@
  *       ▲                                                                                      │
  *       └───────────────────────────────────── relocated ──────────────────────────────────────┘
  *
+ * A generation is one of the LevelDB stores that hold log entries. A drain writes runs from memory to the current
+ * generation. Relocation reads an old generation's remaining runs back into memory, so that the next drain moves them.
+ *
  * A run can be trimmed or dropped at any stage. Its packs are never modified, so they may contain entries outside its
  * range.
  */

@@ -1,8 +1,9 @@
 /**
- * The state store holds all of the log's records except the entries (codec/disk/records.ts). Changes are buffered here,
- * keeping only the latest for each key, until a drain writes them.
+ * The state store is a LevelDB store that holds all of the log's records except the entries (codec/disk/records.ts).
+ * Changes are buffered here, keeping only the latest for each key, until the next drain. A drain writes the journal's
+ * batches of changes to LevelDB (drains.ts).
  *
- * LevelDB can silently drop batches from its own log file. Every write therefore includes a drain mark, a record with
+ * LevelDB can silently drop writes from its own log file. Every write therefore includes a drain mark, a record with
  * the last drained batch and a checksum over all other records. The checksum reveals any lost change, unless a later
  * write has replaced that record anyway.
  */
@@ -87,7 +88,8 @@ export class StateStore {
   }
 
   /**
-   * Writes and syncs the changes up to the end of a batch. Calls must not overlap, and must follow `takeChanges` order.
+   * Writes and syncs `changes`, and records `drained` as the last journal batch that they cover. Calls must not
+   * overlap, and must pass the changes in the order in which `takeChanges` returned them.
    */
   write(changes: StateChanges, drained: BatchNumber, done: Done): void {
     const batch = this.store.batch();

@@ -1,15 +1,15 @@
 /**
  * The watermark is a small file outside the log that holds the number of the last fsynced batch. Without it, corruption
- * of the journal's last batch would look like a torn write, and a missing log would look like a new node.
+ * of the log's last batch would look like a torn write, and a missing log would look like a new node.
  *
  * Invariants:
  * - It is written only after the batch's fsync has returned, so it is never ahead of the disk. A power loss alone
- *   therefore never makes a replica suspect, however many nodes it affects.
+ *   therefore never makes a replica appear to have lost data, however many nodes it affects.
  * - It lags behind the log by one batch, or by 20 ms plus its own write time, whichever is more. If the batches from
  *   that interval are lost, the loss goes undetected.
  * - It is fsynced twice per second rather than on every write, which would delay the log's fsyncs. If only the process
- *   dies, its writes are still in the page cache. Between two fsyncs, a loss can therefore go undetected only if the
- *   log is corrupted and power is lost as well.
+ *   dies, its writes are still in the page cache. A power loss can set it back to its last fsync. If the log's later
+ *   batches are also corrupted, that goes undetected.
  * - It has two slots. Writes go to one slot until it is fsynced, and then to the other, so a torn write leaves the last
  *   fsynced value intact.
  *

@@ -81,7 +81,7 @@ test('finding archive_behind: an archive that has stopped is reported until it r
     await world.archive('', [() => undefined]);
     world.run(170_000);
     expect((await world.find('archive_behind', 5_000)).what).toContain(
-      'the archive in backups has had no new cut for',
+      'the archive in backups has had no new restore point for',
     );
     await mend();
     await world.untilGone('archive_behind');

@@ -135,7 +135,7 @@ groups:
           severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
-          summary: "{{ $labels.node }}: free disk space is less than twice the reserve, below which the node rejects writes"
+          summary: "{{ $labels.node }}: free disk space is less than twice the reserve; the node rejects writes once only the reserve is left"
           description: "Next: free up or add disk space."
       - alert: QuorateLogStalled
         expr: quorate_log_write_stalled{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} == 1
@@ -180,7 +180,7 @@ groups:
           severity: page
           namespace: RELEASE_NAMESPACE
         annotations:
-          summary: "{{ $labels.node }}: keys are stuck locked because the shard that decides their transaction isn't responding"
+          summary: "{{ $labels.node }}: keys remain locked because the shard that decides their transaction isn't responding"
           description: "Next: run `quorate doctor` to see the keys, that shard, and which nodes to start."
       - alert: QuorateHandOverStuck
         expr: quorate_hand_over_stalled_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 300

@@ -14,7 +14,10 @@ annotations: {{- toYaml . | nindent 2 }}
 automountServiceAccountToken: false
 {{- /* Service links would define variables such as QUORATE_PORT, which look like settings. */}}
 enableServiceLinks: false
-{{- /* As process 1, `quorate` would ignore a SIGTERM that it has no handler for yet, and use up the grace period. */}}
+{{- /*
+This keeps `quorate` from being process 1. Process 1 ignores a SIGTERM that arrives before it has installed a handler,
+so the pod would run until its grace period ends.
+*/}}
 shareProcessNamespace: true
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- with .Values.image.pullSecrets }}

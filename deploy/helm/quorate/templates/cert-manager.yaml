@@ -1,4 +1,7 @@
-{{- /* The nodes' certificate. Any certificate from its CA can join the cluster, so by default the release has its own CA. */}}
+{{- /*
+The nodes' certificate. Anyone with a certificate from the same CA can join the cluster, so by default the release has
+its own CA.
+*/}}
 {{- if .Values.tls.certManager.enabled }}
 {{- $name := include "quorate.name" . }}
 {{- if not .Values.tls.certManager.issuerRef }}

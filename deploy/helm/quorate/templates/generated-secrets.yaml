@@ -1,7 +1,7 @@
 {{- /*
 Passwords and a certificate for releases that don't bring their own. They are generated once, and are kept on uninstall
-like the volumes that depend on them. They are immutable, so that a tool that renders the chart without `lookup` gets an
-error instead of replacing them.
+like the volumes that depend on them. A tool that renders the chart without `lookup` can't see the existing Secrets, and
+generates new values. The Secrets are immutable, so that applying those values fails.
 */}}
 {{- $secrets := dict }}
 

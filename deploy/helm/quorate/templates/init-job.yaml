@@ -1,6 +1,6 @@
 {{- /*
-Creates the cluster unless it exists, and then the users. This isn't a post-install hook, because `helm install --wait`
-runs those only when the pods are ready, and they aren't ready without a cluster.
+Creates the cluster if it doesn't exist, and then creates the users. This can't be a post-install hook:
+`helm install --wait` runs such hooks only when the pods are ready, and the pods aren't ready without a cluster.
 */}}
 {{- $args := list "init" "--nodes" .Values.nodes "--if-needed" "--wait" "10m" "--replicas" .Values.bootstrap.replicas "--shards" .Values.bootstrap.shards }}
 {{- $steps := list (dict "name" "init" "args" (toStrings $args)) }}

@@ -7,9 +7,9 @@ because it can't distinguish a scale-down from a restart.
 {{- $remaining := include "quorate.podHosts" (dict "root" . "count" .Values.nodes "suffix" "") }}
 
 {{- /*
-An upgrade that is known to remove no pod skips the drain, so that it can repair a cluster that is down. A rollback
-always drains. It runs the hooks that were stored with its target revision, and those were rendered before the current
-number of pods was known.
+The drain fails while the cluster is down, which would block an upgrade that repairs the cluster. So an upgrade skips
+the pre-upgrade drain if `lookup` shows that no pod will be removed. A rollback always drains. It runs the hooks that
+were stored with its target revision, and those were rendered before the current number of pods was known.
 */}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $drainEvents := "pre-upgrade,pre-rollback" }}
@@ -21,7 +21,10 @@ number of pods was known.
 {{- /* Connect to the surplus pods too. If they are the only members, the drain would otherwise find no cluster. */}}
 {{- $podCount := max .Values.nodes (dig "spec" "replicas" 0 $live) }}
 {{- $before := dict "name" "drain" "events" $drainEvents "steps" (list $drain) "podCount" $podCount }}
-{{- /* This Job repeats the drain step, whose --undrain puts nodes back into service after an abandoned scale-down. */}}
+{{- /*
+An abandoned scale-down may have drained nodes that now stay. The second Job repeats the drain step, so that --undrain
+puts those nodes back into service even if the first Job was skipped.
+*/}}
 {{- $after := dict "name" "remove" "events" "post-upgrade,post-rollback" "steps" (list $drain $remove) }}
 {{- range list $before $after }}
 ---

@@ -43,7 +43,7 @@ spec:
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
-          {{- /* Settings are environment variables. A node stores its flags, so removing a flag here would have no effect. */}}
+          {{- /* Use environment variables, not flags. A node saves its flags, so removing one later has no effect. */}}
           args: [server]
           env:
             - name: POD_NAME
@@ -52,21 +52,21 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            {{- /* The volume's root belongs to root and may contain lost+found, so the node gets a private subdirectory. */}}
+            {{- /* /data is owned by root and may contain lost+found, so the node gets a private subdirectory. */}}
             - { name: QUORATE_DATA, value: /data/node }
             - { name: QUORATE_GRPC, value: '0.0.0.0:7600' }
             - name: QUORATE_ADVERTISE_HOST
               value: $(POD_NAME).{{ include "quorate.podDomain" . }}
             - name: QUORATE_JOIN
               value: {{ include "quorate.podHosts" (dict "root" . "count" $seedCount "suffix" ":7600") }}
-            {{- /* A volume that outlived a scale-down belongs to a removed node. */}}
+            {{- /* If a scale-down left a removed node's data on the volume, delete it and join as a new node. */}}
             - { name: QUORATE_REJOIN_IF_REMOVED, value: 'true' }
             - { name: QUORATE_SHUTDOWN_TIMEOUT_MS, value: {{ printf "%ds" (int .Values.shutdownTimeoutSeconds) }} }
             - { name: QUORATE_TLS_CERT, value: /etc/quorate/tls/tls.crt }
             - { name: QUORATE_TLS_KEY, value: /etc/quorate/tls/tls.key }
             {{- if .Values.insecure }}
             - { name: QUORATE_INSECURE, value: 'true' }
-            {{- /* The certificate lets a pod join at any time, whereas a join token would expire. */}}
+            {{- /* Nodes still use TLS with each other. They join with the certificate, since a join token expires. */}}
             - { name: QUORATE_TLS_MODE, value: optional }
             - { name: QUORATE_TLS_PEER, value: required }
             {{- else }}
@@ -74,7 +74,7 @@ spec:
             {{- end }}
             {{- /* These make `kubectl exec POD -- quorate status` work. */}}
             {{- include "quorate.cliEnv" (dict "root" . "count" $seedCount "user" "admin") | nindent 12 }}
-            {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. The prefix keeps the label valid. */}}
+            {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. `k8s:` avoids an empty label. */}}
             {{- $defaults := dict "label" "zone=k8s:$(ZONE),host=$(HOST_NAME)" "httpHosts" (include "quorate.serviceHost" .) }}
             {{- range $setting, $value := mergeOverwrite $defaults .Values.settings }}
             - name: QUORATE_{{ regexReplaceAll "([A-Z])" $setting "_${1}" | replace "." "_" | upper }}

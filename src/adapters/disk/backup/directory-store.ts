@@ -83,8 +83,8 @@ export class DirectoryStore {
 }
 
 /**
- * Durably creates a directory and its parents. Node's recursive `mkdir` loops forever on a file system that returns
- * `ENOENT`, as procfs does.
+ * Durably creates a directory and its parents. Node's recursive `mkdir` isn't used, because it loops forever if the
+ * file system returns `ENOENT` although the parent exists, as procfs does.
  */
 async function makeDirectory(directory: string): Promise<void> {
   if ((await unless(['ENOENT'], stat(directory), null)) !== null) return;

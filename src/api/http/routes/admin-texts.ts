@@ -39,7 +39,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'place/add': 'Keep the keys of a prefix or a database in one shard',
   'place/remove': 'Spread the keys of a prefix or a database over all shards again',
   profile: 'Record a CPU or heap profile of a node',
-  'trace-client': "Record a client's commands for ten seconds, and return those recorded since the last call",
+  'trace-client': "Start or extend a ten-second trace of a client's commands, and fetch the new ones",
   'trace-key': 'List the recent requests to delete a key that one node received',
   transactions: 'List stuck cross-shard transactions and the keys with the most lock conflicts',
   transfer: "Transfer a shard's leadership",
@@ -79,7 +79,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'manage.index': 'The index of the log entry.',
   'manage.position': "The request's 0-based position in the log entry.",
   'manage.withoutNodes':
-    'The nodes whose replicas should be abandoned, even though they may have applied the request.',
+    'Permanently lost nodes. Their replicas are abandoned, even though they may have applied the request.',
   'transfer.node': 'The new leader. Default: the node with the longest log.',
   'config.name':
     "The setting's name, or `rule:PREFIX*` for a rule. Omit it to list settings, or pass `rule:` to list rules.",

@@ -1,4 +1,4 @@
-/** The generic call over HTTP. It runs any data command, and returns its reply as a tree of typed JSON objects. */
+/** `POST /v1/call` runs any Redis data command, and returns the reply as a tree of typed JSON objects. */
 import * as z from 'zod';
 
 import { EMPTY_BYTES, QuorateError } from '../../../base/index.js';
@@ -38,7 +38,7 @@ export const replySchema = () =>
     { type: oneOf('The type, as in RESP3.', REPLY_TYPES) },
     {
       value: text(
-        'A UTF-8 string, a status, or an error inside a collection. Numbers are decimal text, so that no parser ' +
+        'The text of a UTF-8 string, a status or a nested error. Numbers are decimal text, so that no parser ' +
           'rounds them. A double may also be `inf`, `-inf` or `nan`.',
       ),
       valueBase64: base64('Replaces `value` for a string that is not UTF-8.'),

@@ -90,7 +90,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       path: '/v1/live',
       id: 'live',
       tag: 'Cluster',
-      summary: "Follow the cluster's load and admin reads in one stream",
+      summary: "Follow the cluster's load and admin GET routes in one stream",
       description:
         'The node repeats the requests listed in `follow` every two seconds, or less often in a large cluster. Whenever a ' +
         'response changes, it is sent as an event named after the request. If a request fails, the event data has an `error`. ' +

@@ -68,7 +68,7 @@ const importedSchema = () =>
       dryRun: flag(
         'True if this was a dry run, so nothing was changed. The remaining fields are present only in a dry run.',
       ),
-      memoryBytes: integer('The memory that each replica of the data would need.'),
+      memoryBytes: integer('The memory that the data would need, before replication.'),
       readMs: integer('How long reading took.'),
       estimatedMs: integer('The estimated duration of a real import.'),
     },
@@ -156,7 +156,7 @@ export function dataRoutes(): Route[] {
           {
             backup: text("The backup's ID, if the archive has several backups. Default: the newest."),
             prefix: text('Restore only the keys with this prefix.'),
-            into: text('Restore into a running cluster, replacing `prefix` with this prefix in each key.'),
+            into: text('Restore into a running cluster. In each key, this value replaces `prefix`.'),
             replace: flag('With `into`, overwrite existing keys.'),
             ttl: oneOf(
               'With `keep` (the default), keys expire at their original times. With `rebase`, they get the TTL that they had left when the backup was taken.',
@@ -179,7 +179,7 @@ export function dataRoutes(): Route[] {
         path: `${ADMIN_PATH}restore/abort`,
         summary: 'Abort an unfinished restore',
         description:
-          'A new cluster is emptied and accepts requests again. Keys that were restored `into` a prefix are kept.',
+          'If the restore was into a new cluster, that cluster is emptied and accepts requests again. If it used `into`, the keys restored so far are kept.',
         body: object({}, { dryRun: dryRunFlag() }),
         responses: {
           200: {

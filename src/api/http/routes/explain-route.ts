@@ -13,7 +13,7 @@ const goneSchema = () =>
       "`no_trace` means that the key does not appear in the shard's recent changes. `unknown` means that those changes have a gap, or that the key is changing right now.",
       ['deleted', 'expired', 'evicted', 'cleared', 'no_trace', 'unknown'],
     ),
-    version: integer('The version of that change.').nullable(),
+    version: integer("The shard's version when the key was removed.").nullable(),
     requests: list(
       'Recent requests to delete the key, newest first. Requires the permission quorate|trace.',
       object({

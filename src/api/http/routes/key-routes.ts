@@ -49,7 +49,7 @@ export const keyEncodingField = () => ({
 
 const keyFields = () => ({
   key: text('The key, if it is UTF-8.'),
-  keyBase64: base64('Replaces `key` for arbitrary bytes.'),
+  keyBase64: base64('Used instead of `key` for a key that is not UTF-8.'),
 });
 
 const PATH = '/v1/keys/{key}';
@@ -310,7 +310,8 @@ export const scanRoute = (): Route =>
 
 /**
  * The fields of the next `ScanOperation`. The slots below `firstSlot` have already been scanned. `placementsDigest`
- * identifies the placements under which they were scanned.
+ * identifies the key placements that were in effect then. A placement keeps all keys of a prefix or database in one
+ * shard.
  */
 interface ScanPosition {
   readonly firstSlot: number;
@@ -360,7 +361,7 @@ const RESPONSE_TOO_LARGE = {
 
 const valueFields = () => ({
   value: text('The value, if it is UTF-8.'),
-  valueBase64: base64('Replaces `value` for arbitrary bytes.'),
+  valueBase64: base64('Used instead of `value` for a value that is not UTF-8.'),
 });
 
 const operationSchema = () =>

@@ -21,8 +21,8 @@ import { binary, flag, list, object, text, type Route, type RouteCall } from '..
 const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
 /**
- * The probe number that is sent with the request. The node returns it once the client has all changes from before the
- * request.
+ * A marker that is sent in the watch request. The node echoes it once it has sent all changes from before that request,
+ * which triggers the `ready` event.
  */
 const PROBE = 1;
 
@@ -35,7 +35,7 @@ export const watchRoute = (): Route => ({
   description:
     'Each event has JSON data. A `change` event has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`, ' +
     'and `key` or `keyBase64`. With `values`, it also has `value` or `valueBase64` for strings of up to 64 KiB. ' +
-    'A change to a collection has a `name`, such as lpush, and no value. `ready` is sent once, and no change after it is missed. ' +
+    'A change to a collection has a `name`, such as lpush, and no value. `ready` is sent once. From then on, the stream misses no changes. ' +
     '`resync` reports a `shard` whose changes are incomplete. `position` follows each group of changes, and its ID lets you resume on ' +
     'any node. `failure` has an `error`, and ends the stream. The changes of each key arrive in order, even if the key moves to another shard.',
   query: object(

@@ -28,7 +28,8 @@ import { CLIENT_TYPES, describeClient, FilterKind, matcherOf, type ClientFilter 
 import { isPrintable, replySetName } from './connection-commands.js';
 import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 
-// Helpers that run a CLIENT subcommand on all nodes in the listener's scope, and reply once all nodes have responded.
+// Helpers that run a CLIENT subcommand on all nodes, and reply once they have all responded. On a listener with
+// `routing=moved`, the subcommand runs only on this node.
 
 /**
  * Runs the request, and replies. If no node failed, `write` writes the reply and may return its outcome, which defaults
@@ -168,7 +169,7 @@ function runSwitch(c: CommandContext): void {
   c.replyError(SYNTAX_ERROR);
 }
 
-/** CLIENT REPLY. The OK at the end isn't sent for OFF and SKIP, because they already apply to their own reply. */
+/** CLIENT REPLY. OFF and SKIP take effect at once, so they also suppress this command's own OK. */
 function runReply(c: CommandContext): void {
   const { args, client } = c;
   if (isWord(args, 2, 'on')) client.wantedReplies = 'on';

@@ -1,7 +1,8 @@
 /**
- * The cluster topology for CLUSTER replies. It lists the nodes that have a listener of the kind that the client is
- * connected to (`forward` or `moved`). Each node is shown as the master of the slots that it leads. The topology is
- * rebuilt for each reply from this node's current view.
+ * The cluster topology for CLUSTER replies. A RESP listener either forwards commands to the leader (`forward`) or
+ * redirects the client (`moved`). The topology lists only nodes that have the kind of listener that the client is
+ * using. Each node is shown as the master of the slots that it leads. The topology is rebuilt for each reply from this
+ * node's current view.
  *
  * Slots belong to no node while their leader is unknown or has no such listener.
  */
@@ -83,7 +84,7 @@ export function clusterTopologyOf(directory: ClusterDirectory, routing: RespRout
 const ID_HASHES = 4;
 
 /**
- * Returns the 40-digit hex ID by which Redis clients know a node. The last eight digits are the node ID, which makes it
+ * Returns the 40-digit hex ID by which Redis clients know a node. The last eight digits are `nodeId`, so the result is
  * unique in the cluster. The rest is a hash of the cluster ID and the node ID, which distinguishes clusters.
  */
 export function clusterNodeId(clusterId: string, nodeId: NodeId): string {

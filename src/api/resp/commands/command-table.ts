@@ -1,6 +1,6 @@
 /**
- * The front end's command table. It combines the registry's rows with the functions of the commands that this node
- * handles itself. Data commands need no entry here.
+ * The front end's command table. It lists the commands in kv/commands/registry.ts, and adds a handler to each command
+ * that this node runs itself. Data commands need no entry here.
  */
 import { COMMANDS } from '../../../kv/index.js';
 import { CommandSpec, type NodeCommand } from '../command-context.js';

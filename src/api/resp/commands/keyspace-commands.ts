@@ -40,7 +40,8 @@ import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-s
 // Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //
 // A call reads only one shard. If that shard is split during the scan, the scan continues in the part with the lower
-// slots, and then reads the other part from the beginning. After a placement change, the scan restarts.
+// slots, and then reads the other part from the beginning. The scan restarts if a placement (a rule that keeps a prefix
+// or database in one shard) changes.
 //
 // A Redis Cluster listener (routing mode `moved`) scans only the shards that its node leads, because a cluster client
 // scans each node separately. A hand-over (a transfer of keys between shards) may move keys to a node that the client
@@ -150,8 +151,8 @@ class ScanCall extends KeyScan {
       ledShards === null
         ? lastSlot + 1
         : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
-    // The restart cursor has hash 0, so its last slot is ignored. A cursor encodes the number of slots after
-    // `lastSlot`, so `lastSlot: 0` makes it nonzero. A cursor of 0 would end the scan.
+    // The restart cursor must not encode as 0, which would end the scan. A cursor encodes the number of slots after
+    // `lastSlot`, so `lastSlot: 0` makes it nonzero. This is harmless, because `lastSlot` is ignored if the hash is 0.
     if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
     else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
     else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });

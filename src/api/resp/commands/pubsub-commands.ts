@@ -43,7 +43,7 @@ function namesOf(args: Arguments, first: number): string[] {
   return names;
 }
 
-// SUBSCRIBE and UNSUBSCRIBE send one reply per name, in the form of a message.
+// SUBSCRIBE and UNSUBSCRIBE send one reply per channel or pattern, in the same format as a Pub/Sub message.
 
 function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { args, client, server } = c;

@@ -110,8 +110,9 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
 }
 
 /**
- * Chooses the slot for a script without keys. If the client's database has a placement, that decides the slot.
- * Otherwise the first argument that starts with a placed prefix does. If there is neither, the slot is 0.
+ * Chooses the slot for a script without keys. A placement is a rule that keeps a database or key prefix in one shard.
+ * The script uses the slot of its database's placement, or else that of the first placement that matches one of its
+ * arguments. If there is neither, the slot is 0.
  */
 function slotWithoutKeys({ args, client, server }: CommandContext): number {
   const { placements } = server.gateway;
@@ -139,8 +140,8 @@ function runExists(c: CommandContext): void {
 }
 
 /**
- * Takes the digests in arguments `first` to `last`, and fetches the scripts that this node doesn't have from other
- * nodes. Returns true if there is nothing to fetch. Otherwise calls `done` later.
+ * Arguments `first` to `last` are script digests. If this node lacks any of these scripts, asks other nodes for them.
+ * Returns true if there is nothing to fetch. Otherwise calls `done` later.
  */
 function findScripts(
   { scripts }: CommandServer,

@@ -49,7 +49,10 @@ function runTracking(c: CommandContext): void {
   c.replyOk();
 }
 
-/** CLIENT's `prepare` function. The target of REDIRECT may be connected to another node. */
+/**
+ * Looks up the client that REDIRECT names, which may be connected to another node. This is the CLIENT command's
+ * `prepare` function, so it runs before the command.
+ */
 export function findRedirect({ redirects }: CommandServer, args: Arguments, done: () => void): boolean {
   if (!isWord(args, 1, 'tracking')) return true;
   for (let i = 3; i + 1 < args.count; i++) {

@@ -31,7 +31,8 @@ class WatchScan extends MultiShardScan {
   readonly keptBytes = 0;
   private readonly keys: readonly Uint8Array[];
   /**
-   * The index of the key that each cursor is reading. After each read, the cursor skips ahead by `cursorCount` keys.
+   * Keys are read in parallel, one per cursor. This is the index of the key that each cursor is reading. After each
+   * read, the cursor skips ahead by `cursorCount` keys.
    */
   private readonly keyOfCursor: number[] = [];
 

@@ -2,11 +2,12 @@
  * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction, by having each shard run the command on all of its
  * keys.
  *
- * The gateway runs each shard's part on exactly the keys that this node's map assigns to that shard. If keys have
- * moved, the gateway gets a newer map and returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are
- * then sent to their new shards in another round. One of those shards may also have keys that were already processed.
- * In that case, DBSIZE starts over, and a flush is repeated in that shard. SWAPDB can't be repeated, so it is reported
- * as partially applied.
+ * Each shard's query goes through the gateway, which routes commands to shard leaders. A query runs only if the shard
+ * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
+ * returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new shards in
+ * another round. One of those shards may also have keys that an earlier round covered, and the command would run on
+ * those keys twice. In that case, DBSIZE starts over, and a flush is repeated in that shard. SWAPDB can't be repeated,
+ * so it is reported as partially applied.
  */
 import {
   areSameSlots,
@@ -36,7 +37,7 @@ import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 import { ScatterGather } from './scatter-gather.js';
 
-/** The maximum number of rounds of queries. There is more than one round only after a hand-over. */
+/** The maximum number of rounds of queries. There is more than one round only if keys move between shards. */
 const ROUNDS_MAX = 16;
 const DBSIZE = commandNamed('dbsize');
 
@@ -48,12 +49,15 @@ export class AllShardsCommand implements QueryingCommand {
   private activeCursors: number;
   private rounds = 1;
   /**
-   * The slot ranges of the shards that this round hasn't queried yet, in reverse order, and the placements under which
-   * the ranges were computed.
+   * The slot ranges of the shards that this round hasn't queried yet, in reverse order.
    */
   private unasked: SlotRange[];
+  /** The placements that applied when `unasked` was computed. These rules pin a prefix or database to one shard. */
   private placements: KeyPlacements;
-  /** Each cursor's current range, or null if its response should be ignored. */
+  /**
+   * The range that each cursor is querying, or null if its response should be ignored. A cursor is a series of queries,
+   * sent one at a time. The first round has one cursor per shard.
+   */
   private readonly asked: (SlotRange | null)[] = [];
   /** The ranges left for the next round. */
   private left: SlotRange[] = [];
@@ -81,7 +85,7 @@ export class AllShardsCommand implements QueryingCommand {
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
     const range = this.unasked.pop() as SlotRange;
-    // A later round is planned one turn before its first query, so the map may have changed since.
+    // A later round is planned before its queries are sent, so the map may have changed in between.
     const isCurrent =
       this.rounds === 1 ||
       (this.hasSamePlacements && this.gateway.shards().some((shard) => areSameSlots(shard, range)));
@@ -136,7 +140,8 @@ export class AllShardsCommand implements QueryingCommand {
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
     const { command, results } = this;
-    // There may be no results, because a node with a `moved` listener may no longer lead any shard.
+    // There may be no results. A listener with `routing=moved` queries only the shards that this node leads, and the
+    // node may no longer lead any.
     if (results.length === 0) {
       const zero = new ByteWriter(16);
       putInt(zero, 0);

@@ -4,7 +4,7 @@ import { type RespVersion, type ResultEncoder } from '../../../kv/index.js';
 
 /**
  * A command whose reply combines multiple results, which are requested either in parallel (scatter-gather.ts) or one
- * after another (multi-shard-scan.ts).
+ * after another (multi-shard-scan.ts). The command is split into numbered parts, each of which gets its own results.
  */
 export interface MultiShardCommand {
   /** The command's position in the order of replies. */
@@ -23,7 +23,8 @@ export interface MultiShardCommand {
 }
 
 /**
- * A command that sends one query at a time for each of its cursors. The connection's later commands wait for its reply.
+ * A command whose parts are cursors. The cursors run in parallel, and each sends a series of queries, one at a time.
+ * The connection's later commands wait for its reply.
  */
 export interface QueryingCommand extends MultiShardCommand {
   // These two are set when the command starts.

@@ -56,8 +56,8 @@ export abstract class MultiShardScan implements MultiShardCommand {
   abstract get keptBytes(): number;
 
   /**
-   * Returns the variant for use in a transaction, where each cursor has only one query. A scan of all shards needs one
-   * cursor per shard.
+   * Returns the version of this scan to run in a transaction. There, each cursor can send only one query, so a scan of
+   * all shards must override this method to use one cursor per shard.
    */
   inOneStep(): MultiShardScan {
     return this;
@@ -144,7 +144,8 @@ const RESTARTS_MAX = 100;
  *
  * A cursor consists of a slot range and a hash, and reads from the shard that owns the range's first slot. A key has
  * the same hash in every shard, so a position stays valid when the leader changes, nodes restart, the table grows or
- * slots move. Each page reports how much of the range its shard owns, and under which placements.
+ * slots move. Each page reports how much of the range its shard owns, and which placements were in effect. A placement
+ * is a rule that keeps all keys of a prefix or database in one shard.
  *
  * If a query's result is too large, the query is resent for fewer keys.
  */

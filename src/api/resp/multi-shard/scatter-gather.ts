@@ -86,7 +86,7 @@ export class ScatterGather implements MultiShardCommand {
     return this.failure === null && this.refusal === KvError.tooLarge;
   }
 
-  /** Whether a part failed, or was rejected for any reason other than its result's size. */
+  /** Whether any part ended with an error, not counting a result that was too large. */
   get hasFailed(): boolean {
     return this.failure !== null || (this.refusal !== null && this.refusal !== KvError.tooLarge);
   }
@@ -189,7 +189,7 @@ export class ScatterGather implements MultiShardCommand {
 }
 
 const KEYS_INITIAL = 64;
-/** Arrays for more keys than this are released after the command. */
+/** If a `KeySplitter`'s arrays have grown beyond this many keys, the next split replaces them. */
 const KEYS_KEPT_MAX = 64 * 1024;
 
 /**

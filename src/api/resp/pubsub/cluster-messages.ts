@@ -1,7 +1,7 @@
 /**
  * Cluster-wide Pub/Sub. A message that is published on one node reaches the subscribers on every node, and the
- * publisher gets their count. PUBSUB also queries all nodes, except for cluster clients, which query each node
- * themselves.
+ * publisher gets their count. PUBSUB also covers all nodes. A Redis Cluster client gets only this node's answer,
+ * because it queries each node itself. Nodes exchange these messages:
  *
  *   publish              u32 request | u8 kind | u32 length + channel | message
  *   receivers            u32 request | u32 how many clients got it
@@ -48,13 +48,13 @@ const SWEEP_MS = 500;
 const SWEEPS_MAX = 4;
 /** The size limit of one node's list of subscriptions. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
-/**
- * The fixed units of work (sliced-work.ts) for listing a name, and the fixed number of bytes that it adds to a listing.
- */
+/** The fixed cost of listing one name, in units of work (sliced-work.ts). */
 const NAME_UNITS = 128;
+/** The bytes that each name adds to a listing's size, on top of its own length. */
 const NAME_BYTES = 16;
 /**
- * A node keeps requesting messages for this many sweeps after its last subscriber leaves, because clients come and go.
+ * After its last subscriber leaves, a node still has the other nodes send it published messages for this many sweeps,
+ * because clients come and go.
  */
 const IDLE_SWEEPS = 20;
 
@@ -124,7 +124,8 @@ export class ClusterMessages implements BusListener {
   announce(done: () => void): boolean {
     this.scheduleSweep();
     const isKnown = this.interests.add(Interest.messages, done);
-    // This node requests messages and key changes in the same announcement, so it is enough to wait for one of them.
+    // One announcement asks the other nodes for both published messages and key changes (for keyspace notifications).
+    // So it is enough to wait until either request is acknowledged.
     return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
   }
 
@@ -155,8 +156,8 @@ export class ClusterMessages implements BusListener {
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
     const take = (r: ByteReader): void => void (count += r.u32());
     const bytes = channel.length + message.length;
-    // Add 1 for the request, and 1 that is subtracted after sending. If a link is full, the request can finish during
-    // the loop below, and `done` must not be called inside this call.
+    // Add 1 for the request, and 1 that is subtracted after sending. The extra 1 keeps `done` from being called inside
+    // this call: if a link is full, the request can finish during the loop below.
     missing += 2;
     const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
     w.u8(KINDS.indexOf(kind));

@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from '../../../base/index.js';
 import type { CommandContext } from '../command-context.js';
 
 /**
- * Calls `start`, and holds back all further replies until it calls `done`. If there is nothing to wait for, `start`
+ * Calls `start`, and holds back all further replies until `done` is called. If there is nothing to wait for, `start`
  * returns true instead of calling `done`.
  */
 export function holdReplies(c: CommandContext, start: (done: () => void) => boolean): void {

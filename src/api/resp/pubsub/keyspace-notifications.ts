@@ -5,9 +5,9 @@
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key
  *
- * Each node generates them for its own clients from the changes that all shard leaders send. Clients of a `moved`
- * listener get only the notifications of the shards that this node leads, because cluster clients subscribe on every
- * node.
+ * Each node generates them for its own clients from the changes that all shard leaders send. A listener with
+ * `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients get
+ * only the notifications of the shards that this node leads.
  */
 import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
 import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';

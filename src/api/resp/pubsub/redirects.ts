@@ -1,9 +1,9 @@
 /**
  * Finds the target of CLIENT TRACKING … REDIRECT, and delivers invalidations to it if it is connected to another node
- * (docs/decisions/0081-one-server-behind-a-shared-address.md).
+ * (docs/decisions/0081-one-server-behind-a-shared-address.md). The nodes exchange these messages:
  *
  *   redirectWanted   u64 client
- *   redirectState    u64 client | u8 1 if it is connected     the response; sent again when the client disconnects
+ *   redirectState    u64 client | u8 1 if it is connected     answers redirectWanted; sent again on disconnect
  *   invalidation     u64 client | the keys as a RESP array, or nothing for all keys
  *
  * Invariant: an invalidation is never lost silently. If messages between the two nodes may have been lost, the tracking

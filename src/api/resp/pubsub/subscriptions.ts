@@ -2,8 +2,8 @@
  * Tracks the subscriptions of this node's clients, and delivers messages to them.
  *
  * A message is encoded once, however many clients get it. The RESP2 and RESP3 forms differ only in their first byte,
- * which the receiver writes itself. Messages are delivered in order, over several turns if there are too many patterns
- * or subscribers for one turn (sliced-work.ts).
+ * which each connection's `PushReceiver` sets. Messages are delivered in order. If there are many patterns or
+ * subscribers, delivery is spread over several event loop turns (sliced-work.ts).
  */
 import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
 import type { Timers } from '../../../ports/index.js';
@@ -16,7 +16,8 @@ import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 export interface PushReceiver {
   /**
    * Sends the message `bytes[0, end)`, which is copied. It is a RESP2 array, and is converted to a push for RESP3. The
-   * message is sent after the replies to all commands so far. With `isUrgent`, an additional copy is sent immediately.
+   * message is sent after the replies to all commands so far. With `isUrgent`, a copy is also sent ahead of any pending
+   * replies. Client-side caching uses this to invalidate all keys without delay.
    */
   push(bytes: Uint8Array, end: number, isUrgent?: boolean): void;
 }
@@ -34,7 +35,7 @@ export class ClientSubscriptions {
   /** The approximate memory that the names use. */
   bytes = 0;
 
-  /** `isClusterClient` is true if the client uses a `moved` listener. */
+  /** `isClusterClient` is true if the client uses a `moved` listener, which serves Redis Cluster clients. */
   constructor(
     readonly receiver: PushReceiver,
     readonly isClusterClient = false,
@@ -58,7 +59,7 @@ const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
 /** A subscription's memory overhead for its entries in two sets and a map. */
 export const SUBSCRIPTION_BYTES = 128;
 
-/** The fixed units of work (sliced-work.ts) per message, and per pattern that is checked. */
+/** The fixed cost of each message and of each pattern check, in units of work (sliced-work.ts). */
 const MESSAGE_UNITS = 128;
 const PATTERN_UNITS = 8;
 /** Limits the number of arguments to one `String.fromCharCode` call. */
@@ -71,14 +72,17 @@ interface Audience {
   readonly name: string;
   /** Null unless the name is a pattern. */
   readonly glob: Glob | null;
-  /** Maps each client to the number of the last message before it subscribed. */
+  /** For each client, the value of `lastMessage` when it subscribed. The client gets only later messages. */
   readonly clients: Map<ClientSubscriptions, number>;
 }
 
 interface Delivery {
   readonly number: number;
   readonly kind: 'channel' | 'shardChannel';
-  /** True for a keyspace notification from a shard that another node leads. */
+  /**
+   * True for a keyspace notification from a shard that another node leads. Cluster clients subscribe on every node, so
+   * they get the notification from that leader.
+   */
   readonly skipsClusterClients: boolean;
   /**
    * The channel and message are views of the caller's bytes. They are replaced by copies if the message has to wait.

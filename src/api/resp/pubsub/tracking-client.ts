@@ -159,7 +159,7 @@ interface KeyCounts {
  * client gets invalidations for them.
  */
 export class OwnWrites {
-  /** What each command writes, by sequence. */
+  /** The writes in flight, by the command's sequence number on its connection. */
   private readonly writes = new Map<number, { readonly key: string; readonly changedTag: Tag }>();
   private readonly counts = new Map<string, KeyCounts>();
 
@@ -211,8 +211,8 @@ export class OwnWrites {
   }
 
   /**
-   * Call this when changes were missed, possibly including the client's own. The client gets an invalidation of all
-   * keys.
+   * Call this when changes were missed, possibly including the client's own. The caller is responsible for sending the
+   * client an invalidation of all keys.
    */
   clear(): void {
     this.writes.clear();

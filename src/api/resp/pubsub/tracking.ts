@@ -19,7 +19,7 @@ import { encodeKeys, type TrackingClient } from './tracking-client.js';
 
 /** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
-/** The fixed units of work (sliced-work.ts) for looking up a key or adding it to a set. */
+/** The base cost of looking up a key or adding it to a set, in units of work (sliced-work.ts). */
 const KEY_UNITS = 32;
 
 /** The clients that track one prefix, and the keys with that prefix that have just changed. */
@@ -81,7 +81,8 @@ export class Tracking implements KeyChangeListener {
   }
 
   /**
-   * Call this when the client disconnects or turns tracking off. Its keys are removed from the table when they change.
+   * Call this when the client disconnects or turns tracking off. While other clients use tracking, each key that this
+   * client has read stays tracked until the key changes or is evicted from the tracking table.
    */
   remove(client: TrackingClient): void {
     if (!this.clients.delete(client)) return;
@@ -137,7 +138,7 @@ export class Tracking implements KeyChangeListener {
     ownWrites.begin(sequence, name, nameOfBytes(args.bytes, args.start(1), args.end(1)));
   }
 
-  /** Called with the command's result, which starts with `tag`. */
+  /** Called when the command's result arrives. `tag` is the result's first byte, which gives its type. */
   onResult(client: TrackingClient, sequence: number, tag: number | undefined): void {
     const key = client.ownWrites?.end(sequence, tag) ?? null;
     if (key !== null) client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));

@@ -19,10 +19,11 @@ export class ClientTransaction {
   /** True if a command was rejected, so EXEC will run nothing. */
   isFailed = false;
   /**
-   * True if a queued command needs no shard. EXEC then waits for the replies to earlier commands (late-commands.ts).
+   * True if a queued command needs no shard, such as PUBLISH (late-commands.ts). EXEC then doesn't start until the
+   * connection's earlier commands have their replies.
    */
   hasLateCommands = false;
-  /** True if a queued command writes, or reads without specifying keys. */
+  /** True if CLIENT PAUSE treats EXEC as a write: a queued command writes, or reads without specifying keys. */
   mayWrite = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;

@@ -1,6 +1,6 @@
 /**
  * A transaction's commands that need no shard, such as PUBLISH and CONFIG. They run in order after the shards have run
- * the other commands. Some of them reply later, for example once other nodes have responded.
+ * the other commands. A late command may not have its reply immediately, for example if it waits for other nodes.
  *
  * The reply to EXEC is encoded afterward. Running the commands and encoding the reply may each take several event loop
  * turns.
@@ -20,7 +20,7 @@ const NO_LONGER_ALLOWED =
 
 interface LateCommand {
   readonly spec: CommandSpec;
-  /** The command's index in the transaction, and its position in the queue. */
+  /** The command's index in the transaction, and its byte offset in the buffer of queued commands. */
   readonly index: number;
   readonly position: number;
 }

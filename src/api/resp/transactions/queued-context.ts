@@ -1,6 +1,7 @@
 /**
  * The context in which EXEC runs a queued command's function. It provides the connection that queued the command and
- * the arguments from the queue, and keeps direct replies as parts of the reply to EXEC.
+ * the arguments from the queue. A direct reply is one that the function writes itself, rather than getting it from a
+ * shard. Such replies are kept as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
@@ -34,7 +35,8 @@ export interface TransactionCaller extends CommandContext {
   /** Holds back the reply to EXEC until the returned function is called. */
   holdReply(): () => void;
   /**
-   * Calls `resume` in the connection's next turn, unless it has closed by then. None of its commands run before that.
+   * Calls `resume` the next time the server processes this connection, before any more of its commands run. Does
+   * nothing if the connection has closed by then.
    */
   continueNextTurn(resume: () => void): void;
 }

@@ -1,13 +1,12 @@
 /**
- * Encodes a client's queued commands as one transaction, and creates the reply that waits for the results. On a `fast`
- * listener, it encodes one transaction per shard instead. All connections share one builder, which holds the most
- * recently built transaction. If building takes more than one event loop turn, the connection keeps that builder, and
- * the server creates a new one.
+ * Encodes a client's queued commands as one transaction, and creates the reply that waits for the results. A listener
+ * in `fast` mode gives up atomicity across shards, so there the builder encodes one transaction per shard. Each encoded
+ * transaction is called a part. All connections share one builder, which holds the most recently built transaction. If
+ * building takes more than one event loop turn, the connection keeps that builder, and the server creates a new one.
  *
- * Data commands are encoded from the registry, just as outside a transaction, and become parts of the transaction.
- * Commands that need no shard run after the shards have responded (late-commands.ts), so a message is published only
- * once the transaction has taken effect. SELECT and SCRIPT run immediately, because they determine what later commands
- * mean.
+ * Data commands are encoded just as they are outside a transaction, and are added to a part. Commands that need no
+ * shard run after the shards have responded (late-commands.ts), so a message is published only once the transaction has
+ * taken effect. SELECT and SCRIPT run immediately, because they determine what later commands mean.
  */
 import { appendCommand, ByteWriter, PlacementHint, type Slot } from '../../../base/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
@@ -57,10 +56,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Why the transaction can't run, or '' if it can. */
   refusal = '';
 
-  /** The row of the command whose function is running. */
+  /** The index in `server.commands` of the command that is being added. */
   private row = 0;
   private watched: WatchedKeys | null = null;
-  /** The first key's slot. On a `moved` listener, all other keys must have the same slot. */
+  /**
+   * The first key's slot. On a listener for Redis Cluster clients (`moved` mode), all other keys must have the same
+   * slot.
+   */
   private slot = NO_SLOT;
   /** The client's database before EXEC. */
   private database = 0;

@@ -1,9 +1,10 @@
 /**
  * The reply to EXEC, which is an array of the queued commands' replies, built from the results of one or more shards.
  *
- * An atomic transaction has one part, however many shards it uses. On a `fast` listener, each shard has its own part.
- * Within a part, either all commands take effect or none do. If a shard fails, the reply is an error for the whole
- * transaction. If another shard has applied its part by then, the error reports that the outcome is unknown.
+ * A transaction is sent in one or more parts. Within a part, either all commands take effect or none do. Normally there
+ * is one part, however many shards the transaction uses. A listener in `fast` mode gives up atomicity across shards,
+ * and sends one part per shard. If a shard fails, the reply is an error for the whole transaction. If another shard has
+ * applied its part by then, the error reports that the outcome is unknown.
  */
 import {
   assert,
@@ -200,8 +201,8 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   /**
-   * Call this after all commands have run. Encodes as many elements as the turn allows, and returns whether all are
-   * done.
+   * Call this after all commands have run. Encodes as many elements as the connection's work limit for this event loop
+   * turn allows, and returns whether all are done.
    */
   encodeAhead(version: RespVersion, encoder: ResultEncoder, turns: StreamTurns): boolean {
     while (this.hasRun && this.encodedCount < this.length) {

@@ -140,8 +140,8 @@ function shorten(word: string): string {
 }
 
 /**
- * Returns the environment without the TLS variables. Those are meant for clients, and a node that inherited them would
- * use a client's certificate.
+ * Returns the environment without the `QUORATE_TLS_*` and `QUORATE_AUTH_ADMIN_*` variables. The TLS variables are meant
+ * for clients, and a node that inherited them would use a client's certificate.
  */
 function environmentWithoutTls(): NodeJS.ProcessEnv {
   return Object.fromEntries(

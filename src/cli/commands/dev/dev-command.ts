@@ -73,13 +73,13 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--base-http <PORT>', 'first port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
-      'first port of the range that individual processes use (default: the gRPC port + 10000)',
+      'with --processes: first of the ports that each process gets for itself (default: the gRPC port + 10000)',
       port,
     )
     .option('--data <DIR>', 'data directory for the local cluster', DEV_DATA)
     .option('--fresh', 'delete the existing cluster in that directory first')
     .addOption(
-      new Option('--storage <WHERE>', 'memory keeps no data on disk, so the cluster starts empty every time')
+      new Option('--storage <WHERE>', 'with "memory", the cluster keeps nothing on disk and starts empty')
         .choices(['disk', 'memory'])
         .default('disk'),
     )

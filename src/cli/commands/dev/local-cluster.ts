@@ -56,7 +56,7 @@ const INIT_WAIT_MS = 30_000;
 const INIT_DEADLINE_MS = 60_000;
 /** If startup takes longer than this, print what it is waiting for. */
 const PROGRESS_MS = 2_000;
-/** The most ports that one server's processes can need. */
+/** The number of ports that a server needs if it runs the maximum number of processes. */
 const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
 const OTHER_DIRECTORY = 'choose a different directory with --data DIR';
 

@@ -18,7 +18,7 @@ export interface DevOptions {
   readonly basePorts: Readonly<Record<DevListener, number>>;
   readonly data: string;
   readonly fresh: boolean;
-  /** With `memory`, the directory contains only the nodes' logs. Default: disk. */
+  /** With `memory`, the nodes write only their `.log` files to the `data` directory. Default: disk. */
   readonly storage?: 'disk' | 'memory';
   /**
    * Each server's `--processes`. Default: same as the last start, or 1. `baseProcessPort` is the first of the ports

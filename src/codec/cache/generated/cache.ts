@@ -16,13 +16,13 @@ export interface RequestHeader {
   readonly lowestUnanswered: number;
   /** Applies to reads. An unknown value is rejected with INVALID_ARGUMENT. */
   readonly consistency: number;
-  /** The version of the shard map that the client used for routing, or 0. Applies to operations that set `shard`. */
+  /** The version of the shard map that the client used for routing, or 0. It helps the node detect an outdated map in operations that set `shard`. */
   readonly mapVersion: number;
   /** The client's W3C Trace Context `traceparent`. */
   readonly traceParent: string;
   /** The maximum age of a STALE read's result, in milliseconds. Default: 10,000. With 4294967295, any age is accepted, and the replica responds from its current state even if the shard has no leader. Ignored for other reads. */
   readonly maxStalenessMs: number;
-  /** Required with `session`. Copy this field and the next from the Session. */
+  /** Required with `session`. Copy these two fields from the Session's `granted_ms` and `lifetime_ms`. */
   readonly sessionGrantedMs: number;
   readonly sessionLifetimeMs: number;
   /** Pipeline only. Requests a session, which arrives in the next response. */
@@ -91,7 +91,7 @@ export interface SessionMessage {
   /** Milliseconds since the Unix epoch. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
-  /** The cluster's routing version, which changes when keys move to another shard. Once it has changed, this session works only for operations that set `shard`. */
+  /** The cluster's routing version, which changes when keys move to another shard. Only the shard that applied a write can recognize its retry. So once the routing version has changed, this session works only for operations that set `shard`. */
   readonly routingVersion: number;
 }
 export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ pb.messageType({
@@ -166,12 +166,12 @@ export const TouchOperationTag = { expiry: 10, fieldMax: 1 } as const;
 
 export const PersistOperationTag = { fieldMax: 0 } as const;
 
-/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. Such a transaction can't use a session, compare-and-set, compare-and-delete, or the fields for copying data between clusters. Its results have no versions unless `is_read` is set. */
+/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. A cross-shard transaction can't use a session, compare-and-set, compare-and-delete, `is_batch`, or the fields for copying data between clusters (such as `writer` and `range_length`). Its results have no versions unless `is_read` is set. */
 export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
   /** The Redis database of all the keys, from 0 to 15. */
   readonly database: number;
-  /** The token of the only writer that a read-only cluster accepts (see the `readOnly` setting), or 0 for an ordinary transaction. The token is checked like a comparison: the transaction is applied only if the shard is read-only and has this token. A transaction with a writer may be empty, and requires permission to change settings. */
+  /** A read-only cluster (see the `readOnly` setting) still accepts writes from one writer, such as `quorate import`. This is that writer's token, or 0 for an ordinary transaction. The token is checked like a comparison: the transaction is applied only if the shard is read-only and has this token. A transaction with a writer may be empty, and requires permission to change settings. */
   readonly writer: number;
   /** Declares that all operations are gets. The transaction then bypasses the log, and works on a read-only cluster. */
   readonly isRead: boolean;
@@ -179,7 +179,7 @@ export interface TransactionComparisons {
   readonly withExpiryTimes: boolean;
   /** If set, a node of any other cluster rejects the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** Makes each get read only this byte range of its value. Use it with `with_expiry_times`. If the length isn't 0, a get can read a key of any type, and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, and `version` is the key's version. `number` is the length of the whole string, or of the collection's piece (see `element_index`). */
+  /** Limits each get to this byte range of its value. Requires `is_read` and `with_expiry_times`. If the length isn't 0, a get can read a key of any type, and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, and `version` is the key's version. For a string, `number` is its whole length. A collection is read in pieces (see `element_index`), and `number` is the length of the current piece. */
   readonly rangeOffset: number;
   readonly rangeLength: number;
   /** Makes each set append its value to the key and return the new length in `number`. Requires permission to change settings. */
@@ -192,7 +192,7 @@ export interface TransactionComparisons {
   readonly keepsVersion: boolean;
   /** The retained version to read. If the leader no longer has it, the current version is read instead. */
   readonly keptVersion: number;
-  /** Used to write collections in pieces, with one byte per operation. The byte is 1 for a set operation whose value is a collection's last or only piece, 2 for an earlier piece, and 0 for any other operation. Earlier pieces are collected under `staging_key`. For an earlier piece, the result's `number` is the staging key's new version. `number` is -1 if the staging key was lost. Requires permission to change settings. */
+  /** Used to write collections in pieces. This field has one byte for each operation. The byte is 1 for a set operation whose value is a collection's last or only piece, 2 for an earlier piece, and 0 for any other operation. Earlier pieces are collected under `staging_key`. For an earlier piece, the result's `number` is the staging key's new version. `number` is -1 if the staging key was lost. Requires permission to change settings. */
   readonly pieceKinds: Uint8Array;
   /** The key that holds the earlier pieces, and its version. The version is 0 for the first piece. */
   readonly stagingKey: Uint8Array;
@@ -419,9 +419,9 @@ export interface WatchRequest {
   readonly withValues: boolean;
   /** To resume a watch, pass the last position received for each shard that hasn't `ended`. Positions are valid on every node of the cluster. */
   readonly from: readonly ShardPosition[];
-  /** By default, only new changes are sent for a shard that has no position in `from`. With this flag, such a shard starts with its oldest retained change. It goes back no further than the last time that its watched keys moved. */
+  /** By default, only new changes are sent for a shard that has no position in `from`. With this flag, such a shard starts with its oldest retained change. Changes from before watched keys last moved to or from that shard aren't sent. */
   readonly fromOldest: boolean;
-  /** Sends a probe, which checks that the client is up to date. Use a higher number for each probe. Each shard first sends all changes that were acknowledged before this request was sent. It then returns this number, or the number of a later probe. */
+  /** Sends a probe, which checks that the client is up to date. Use a higher number for each probe. Each shard first sends all changes that were acknowledged before this request was sent. The shard then echoes this number, or that of a later probe, in `ShardChanges.probe`. */
   readonly probe: number;
   /** The shards that should return the probe. Default: all shards. */
   readonly probeShards: readonly number[];
@@ -464,7 +464,7 @@ export interface PositionMessage {
   readonly index: number;
   readonly term: number;
   readonly version: number;
-  /** The version of the shard map that this position is based on. The watch has followed all moves of keys between shards up to that version. */
+  /** The version of the shard map that this position is based on. The position takes into account all moves of keys between shards up to that version. */
   readonly epoch: number;
 }
 export const POSITION_MESSAGE: pb.MessageType<PositionMessage> = /* @__PURE__ */ pb.messageType({
@@ -534,7 +534,7 @@ export interface ShardChangesMessage {
   /** True if changes between these events and `position` are missing. Read the shard's keys again. The watch continues. */
   readonly resync: boolean;
   readonly probe: number;
-  /** True if watched keys moved to or from this shard just before `position`. No changes are missing. All shards involved in the move appear consecutively in one response. Store their positions together. */
+  /** True if watched keys moved to or from this shard just before `position`. No changes are missing. One response has consecutive ShardChanges for all the shards that the keys left or entered. Store their positions together. */
   readonly handedOver: boolean;
   /** True if the shard no longer has any watched keys. Discard its position. */
   readonly ended: boolean;
@@ -1201,7 +1201,7 @@ export interface StoredEntry {
   /** The name of the codec that encoded `payload`. Empty for a value that was stored as is. */
   readonly codec: string;
   readonly isCompressed: boolean;
-  /** The entry is stale once its remaining TTL drops below this value. This way, staleness depends on the cluster's clock rather than the client's. */
+  /** The entry is stale once its remaining TTL is at most this value. This way, staleness depends on the cluster's clock rather than the client's. */
   readonly staleMs: number;
   readonly tags: readonly StoredTag[];
   readonly payload: Uint8Array;
@@ -1229,7 +1229,7 @@ export const STORED_ENTRY: pb.MessageType<StoredEntry> = /* @__PURE__ */ pb.mess
   },
 });
 
-/** A tag, and its generation from before the value was loaded. The generation is a number in the tag's marker key, which changes when the tag is invalidated. */
+/** A tag that can be used to invalidate the entry. Each tag has a marker key that holds a number, called the generation. Invalidating the tag changes that number. `generation` is the number from before the value was loaded. */
 export interface StoredTag {
   readonly name: string;
   readonly generation: number | bigint;

@@ -17,7 +17,10 @@ const CHUNK_NAME = 'user_script';
 /** The cost of setting up a run. */
 const RUN_STEPS = 50;
 
-/** Immutable, so any number of runs can share it. A run is charged the same whether or not the script was cached. */
+/**
+ * Immutable, so any number of runs can share it. A run uses the same amount of its work budget whether or not the
+ * compiled script was cached.
+ */
 export class CompiledScript {
   /**
    * @param memoryBytes An upper estimate of the memory that it retains.
@@ -46,8 +49,8 @@ export function compileScript(text: Uint8Array, digest: string): CompiledScript 
 }
 
 /**
- * Runs a script and appends its reply in RESP3. If the script fails, it appends an error reply and returns false. Call
- * `budget.beginSlice()` before resuming it.
+ * Runs a script and appends its reply in RESP3. If the script fails, it appends an error reply and returns false. A
+ * long run pauses by yielding. Call `input.budget.beginSlice()` before resuming the generator.
  * @throws BudgetExceededError, and anything that the host throws. Scripts can catch neither.
  */
 export function* runScript(

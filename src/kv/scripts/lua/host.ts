@@ -24,7 +24,8 @@ export interface ScriptHost {
   /**
    * Runs a command and appends its reply in the given RESP version. Returns null if the reply is complete, or else a
    * generator that finishes the work. Charges the budget for the command, but not for converting the arguments and the
-   * reply. Returning a generator costs steps, so the decision to return one must not depend on `shouldPause`.
+   * reply. Returning a generator costs budget steps, and every replica must count the same steps. So the decision to
+   * return one must not depend on `shouldPause`, which can differ between replicas.
    * @throws BudgetExceededError
    */
   call(args: Arguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;

@@ -83,8 +83,8 @@ export function checkFunction(runtime: Runtime, args: LuaValue[], index: number)
 const CONVERSIONS_MAX = 16;
 
 /**
- * Wraps a function that takes a variable number of numeric arguments. If there are many, string arguments are converted
- * first, with pauses.
+ * Wraps a function that takes a variable number of numeric arguments. In a call with many arguments, the wrapper
+ * converts the strings to numbers beforehand, so that it can pause whenever the time slice is used up.
  */
 export function withManyNumbers(body: (runtime: Runtime, args: LuaValue[]) => Results): NativeBody {
   function* convertFirst(runtime: Runtime, args: LuaValue[]): Task {

@@ -9,7 +9,7 @@ import { allocateString } from './strings.js';
 
 /** Lua writes numbers with "%.14g". */
 const LUA_PRECISION = 14;
-/** Longer strings aren't treated as numbers. This limits the time for a conversion, which can't pause. */
+/** Longer strings aren't treated as numbers. This keeps a conversion short, since it can't be interrupted. */
 const NUMERAL_BYTES_MAX = 16 * 1024;
 /** Integers with up to this many digits are exact in a double. */
 const EXACT_DIGITS_MAX = 15;
@@ -40,7 +40,7 @@ export function formatFloat(
   budget: WorkBudget,
 ): string {
   const text = formatMagnitude(Math.abs(n), conversion, precision, budget);
-  // The text is short, so it is safe to charge for it after building it.
+  // The text is short, so it is safe to build it first and charge its memory to the budget afterward.
   allocateString(budget, text.length + 1);
   return n < 0 || Object.is(n, -0) ? `-${text}` : text;
 }
@@ -103,7 +103,10 @@ function formatExponent(exponent: number): string {
   return `e${exponent < 0 ? '-' : '+'}${size < 10 ? '0' : ''}${size}`;
 }
 
-/** JavaScript rounds a tie up, and C rounds it to an even digit. `digits` is `x` rounded to a multiple of 10^-decimals. */
+/**
+ * Corrects `digits` to match C, which rounds a tie to an even digit while JavaScript rounds it up. `digits` is
+ * JavaScript's text for `x`, rounded to a multiple of 10^-decimals.
+ */
 function roundTieToEven(digits: string, x: number, decimals: number): string {
   const last = digits.charCodeAt(digits.length - 1);
   if (last % 2 === 0) return digits;

@@ -260,7 +260,7 @@ export function tanh(x: number): number {
   return divide(grown, add(grown, wide(2))).high * (x < 0 ? -1 : 1);
 }
 
-/** Up to this exponent, raising a mantissa to the power can't come close to underflowing. */
+/** The largest |y| for `powBySquaring`, so that mantissa^|y| can't come close to underflowing. */
 const SQUARING_EXPONENT_MAX = 512;
 
 export function pow(x: number, y: number): number {

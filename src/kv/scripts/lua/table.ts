@@ -1,8 +1,8 @@
 /**
  * Lua's table. Traversal visits the array part in order, and then the other keys in the order of their insertion.
  *
- * It has its own hash index instead of a `Map`, because collisions have to be charged to the budget: a script can choose
- * keys that all collide, and V8 neither reports that nor bounds it.
+ * It has its own hash index instead of a `Map`, because collisions have to be charged to the script's work budget. A
+ * script can choose keys that all collide, and V8 neither reports that nor bounds it.
  */
 import type { WorkBudget } from '../../work-budget.js';
 import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
@@ -12,14 +12,17 @@ const TABLE_BYTES = 128;
 const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
 const ENTRY_BYTES = 48;
-/** Growing a table can't pause, so a table with more elements than this counts as exceeding the memory budget. */
+/**
+ * A script can't pause to let the node do other work while a table is being resized. So a table with more elements than
+ * this counts as exceeding the memory budget.
+ */
 const ELEMENTS_MAX = 4 * 1024 * 1024;
 const ENTRIES_MAX = 512 * 1024;
 /** Up to this many entries are searched without an index. */
 const UNINDEXED_ENTRIES_MAX = 8;
 /** Comparing a longer string is charged by the byte. */
 const SHORT_STRING_BYTES = 32;
-/** Hashing can't pause, so it covers only the start of a huge key. */
+/** A script can't pause while a key is being hashed, so the hash covers only the start of a huge key. */
 const HASHED_BYTES_MAX = 64 * 1024;
 
 /** The shared placeholder for an empty array part or hash part. Never modified. */
@@ -39,8 +42,8 @@ export class LuaTable extends LuaObject {
   /** The hash part, as alternating keys and values. A removed key stays, with a nil value, until the next rebuild. */
   private entries = EMPTY;
   /**
-   * Positions up to `mask` form an open-addressing index that is at most half full. Each holds 1 + the position of a
-   * key in `entries`, or 0. The remaining positions hold each entry's hash.
+   * Slots 0 to `mask` form an open-addressing index that is at most half full. Each slot holds 1 + the position of a
+   * key in `entries`, or 0 if it is empty. The rest of this array holds each entry's hash.
    */
   private slots: Int32Array | null = null;
   private mask = 0;

@@ -10,8 +10,8 @@ export type LuaValue = undefined | boolean | number | string | LuaObject;
 /** A value with an identity: a table, a function, a coroutine, or the userdata `cjson.null`. */
 export abstract class LuaObject {
   /**
-   * @param id Stands in for the address, in `tostring` and in hash tables. It comes from `Runtime.newId`, or is
-   * `SHARED_ID` for the library objects that all scripts share.
+   * @param id Takes the place of the object's memory address in `tostring` and in hash tables. It comes from
+   * `Runtime.newId`, or is `SHARED_ID` for the library objects that all scripts share.
    */
   constructor(readonly id: number) {}
 

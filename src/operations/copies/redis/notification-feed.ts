@@ -4,7 +4,7 @@
  * SWAPDB send no notifications, so they are detected from their counters in INFO.
  *
  * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
- * counts as progress.
+ * can prove that the copy is up to date.
  */
 import { QuorateError } from '../../../base/errors/index.js';
 import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './redis-connection.js';

@@ -1,7 +1,7 @@
 /**
- * A RESP2 connection to a Redis server. Replies are pulled, so a busy caller applies backpressure to the server. The
- * raw bytes are accessible too, because replication sends a snapshot between two replies, and no client library exposes
- * that.
+ * A RESP2 connection to a Redis server. It reads from the socket only when the caller asks for more, so a busy caller
+ * applies backpressure to the server. The caller can also read raw bytes, which no client library allows. Replication
+ * needs this, because the server sends a snapshot between two replies.
  */
 import net from 'node:net';
 import tls from 'node:tls';

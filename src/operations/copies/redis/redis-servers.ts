@@ -1,6 +1,6 @@
 /**
- * The servers that hold the source's keys: a single server, or the primaries of a Redis Cluster. Lists their keys, and
- * reads each key from the server that owns it.
+ * The Redis servers that keys are copied from (the source): a single server, or the primaries of a Redis Cluster. Lists
+ * their keys, and reads each key from the server that owns it.
  */
 import { count } from '../../text.js';
 import { QuorateError } from '../../../base/errors/index.js';
@@ -32,7 +32,10 @@ export class RedisServers {
   primaries: readonly string[];
   /** The primary that the source replicates, as of the last `check`. Null if the source isn't a replica. */
   upstream: string | null = null;
-  /** Set this if no feed reports changes, because a scan alone misses keys that move between servers. */
+  /**
+   * Set this if the copy only scans and doesn't follow the source's changes. A scan alone misses keys that move between
+   * servers.
+   */
   needsStableSlots = false;
   private isCluster = false;
   /** How far each server's clock is ahead of the target's; null if the server doesn't show its clock. */
@@ -63,7 +66,8 @@ export class RedisServers {
   ): Promise<RedisServers> {
     const servers = new RedisServers(seed, settings, signal, nowMs);
     const first = await servers.at(seed);
-    // INFO is required. Without it, a replica or a cluster node can't be distinguished from a complete data set.
+    // INFO is required. Without it, we can't tell whether the server is a replica or a cluster node, which may not have
+    // all the data.
     await first.call('INFO', 'server');
     const info = await first.info('server');
     const mode = info.get('redis_mode') ?? info.get('server_mode');
@@ -178,7 +182,7 @@ export class RedisServers {
       [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
     ]);
     const all = await inDatabase(connection, database, commands);
-    // The source has no such database, so report these keys (which the target has) as missing.
+    // The source has no such database, so these keys can only be from the target. Report them as missing.
     if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
     const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
     const nowMs = Math.floor(this.nowMs());
@@ -279,7 +283,7 @@ async function inDatabase(
 
 /**
  * Scans a server's keys. A key that exists throughout the scan is yielded at least once. If the scan can't be verified
- * as complete, a warning is recorded in the target's tally.
+ * as complete, a warning is added to the copy's results (`target.tally`).
  */
 export async function* scanKeys(connection: RedisConnection, target: Target): AsyncGenerator<KeyPage> {
   for (const database of await databasesOf(connection, target)) {

@@ -1,4 +1,7 @@
-/** A Redis or Valkey server or cluster as a mirror's source. Each primary has its own feed. */
+/**
+ * Lets a mirror (../mirror.ts) copy keys from Redis or Valkey. The source is a single server or a cluster. Each primary
+ * has its own `ServerFeed`, which reports the keys that change on that primary.
+ */
 import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
@@ -13,7 +16,9 @@ import { ReplicationFeed, type ReplicationPosition } from './replication-feed.js
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const POLL_MS = 250;
-/** The name becomes part of the setting `readOnly`, whose length is limited. */
+/**
+ * Limits the address in `RedisSource.name`. That name is stored in the `readOnly` setting, which has a length limit.
+ */
 const ADDRESS_LENGTH_MAX = 120;
 
 export type Method = 'auto' | 'psync' | 'scan';
@@ -52,7 +57,7 @@ export class RedisSource implements Source {
     this.seeds = [options.address];
   }
 
-  /** Rejects if a server is unreachable, rejects the login, or doesn't have all the data. */
+  /** Fails if a server is unreachable, refuses the login, or doesn't have all the data. */
   async verify(): Promise<void> {
     const ended = new AbortController();
     try {
@@ -73,7 +78,8 @@ export class RedisSource implements Source {
       mirror.target.tally.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
     };
     reportUpstream();
-    // Resume only if the primaries are the same. One that has disappeared may have had changes that were never read.
+    // Resume from `position` only if it lists the current primaries. A primary that has since disappeared may have had
+    // changes that were never read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
     const follow = async (address: string): Promise<never> => {
       const from = isSameShape ? ((position as Positions)[address] ?? null) : null;

@@ -1,5 +1,6 @@
 /**
  * The interface shared by the two ways of receiving a Redis server's changes: replication and keyspace notifications.
+ * Both report changed keys to the mirror (../mirror.ts), which copies them to the target.
  */
 import type { Mirror } from '../mirror.js';
 import type { RedisServers } from './redis-servers.js';
@@ -10,7 +11,9 @@ export interface ServerFeedDeps {
   readonly mirror: Mirror;
   readonly signal: AbortSignal;
   note(line: string): void;
-  /** Called when an unknown set of keys was deleted. */
+  /**
+   * Deletes the target's keys that the source no longer has. Called when the feed can't tell which keys were deleted.
+   */
   prune(): void;
   /** Copies all keys of this server. */
   copyAll(): void;

@@ -99,7 +99,10 @@ function parameterOf(name: string): Parameter | undefined {
   return PARAMETERS.find((parameter) => parameter.name === name);
 }
 
-/** Returns null if there is no such setting, and '' if it can be changed or already has this value. */
+/**
+ * Returns the reason why the setting can't be changed. Returns '' if it can be changed or already has this value, and
+ * null if there is no such setting.
+ */
 function problemOfName(server: CommandServer, name: string, value: string): string | null {
   if (parameterOf(name) !== undefined) return '';
   const fixed = server.node.config().find(([fixedName]) => fixedName === name);

@@ -46,7 +46,7 @@ export type Change = (done: OperationDone) => void;
 
 export interface Parameter {
   readonly name: string;
-  /** Returns the current value. It is null if the value comes from `CommandServer.node` instead. */
+  /** Returns the current value. There is no such function if the value comes from `CommandServer.node` instead. */
   readonly read: ((server: CommandServer) => string) | null;
   /** Returns the change that sets this value, or a description of why the value is invalid. */
   readonly prepare: (server: CommandServer, value: string) => Change | string;

@@ -17,7 +17,7 @@ import {
 } from '../../../../kv/index.js';
 import { describeBytes } from './info-command.js';
 
-/** MEMORY DOCTOR warns if the tables use more than this fraction of `maxmemory`. */
+/** MEMORY DOCTOR warns if this node's data uses more than this fraction of `maxmemory`. */
 const NEARLY_FULL = 0.9;
 
 interface Row {
@@ -123,7 +123,7 @@ export const MEMORY_COMMAND: NodeCommand = {
   subcommands: SUBCOMMANDS,
 };
 
-/** OBJECT needs no functions here, because all of its subcommands are data commands. */
+/** OBJECT has no handlers here, because all of its subcommands run in the key's shard. */
 export const OBJECT_COMMAND: NodeCommand = {
   name: 'object',
   group: 'generic',

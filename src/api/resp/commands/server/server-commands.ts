@@ -1,5 +1,5 @@
 /**
- * The remaining server commands, which cover the node's clock, checkpoints, the replica count of writes, and MONITOR.
+ * The server commands that have no file of their own, such as TIME, WAIT, SAVE and MONITOR.
  */
 import {
   isWord,

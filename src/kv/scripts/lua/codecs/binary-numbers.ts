@@ -10,7 +10,7 @@ const INTEGER_BYTES = 8;
 const view = new DataView(new ArrayBuffer(8));
 const bytes = new Uint8Array(view.buffer);
 
-/** Truncates to 64 bits, as a C cast does on x86-64. Any bytes beyond the first 8 are zero. */
+/** Truncates to 64 bits, as a C cast does on x86-64. If `size` is more than 8, the extra high bytes are zero. */
 export function packInteger(number: number, size: number, order: ByteOrder): string {
   const integer = number >= 2 * INT64_LIMIT ? 0 : number >= -INT64_LIMIT ? Math.trunc(number) : -INT64_LIMIT;
   view.setUint32(0, Math.floor(integer / WORD_LIMIT));

@@ -1,6 +1,6 @@
 /**
- * Conversions are written as jobs, which do their work in small pieces. A job with a small input finishes without the
- * cost of a generator, and a job with a large input can pause.
+ * Conversions between Lua values and formats such as JSON or RESP are written as jobs, which do their work in small
+ * pieces. A job with a small input finishes without the cost of a generator, and a job with a large input can pause.
  */
 import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { Results, Task } from '../values.js';
@@ -15,8 +15,8 @@ export const SETUP_STEPS = 10;
  */
 export const TABLE_STEPS = 24;
 /**
- * A job that needs more steps than this continues in a generator. That decision must not depend on where time slices
- * end.
+ * A job that needs more steps than this continues in a generator. That decision must be the same on every replica, so
+ * it must not depend on where a replica pauses the request.
  */
 const BATCH_STEPS = 4000;
 

@@ -160,7 +160,7 @@ export class RespReader {
     return false;
   }
 
-  /** Adds a complete value to the open aggregates, and closes those that it fills. */
+  /** Adds a value to the innermost open aggregate. An aggregate that is then full is added to its parent in turn. */
   private add(runtime: Runtime, element: LuaValue): boolean {
     let value = element;
     for (let { open } = this; open !== null; open = this.open = open.parent) {

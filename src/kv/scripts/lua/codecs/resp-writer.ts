@@ -11,7 +11,7 @@ import { CR, FORMAT_BYTES, LF, RespType } from './resp-types.js';
 import { TableWalk } from './table-walk.js';
 
 export const REPLY_BYTES_MAX = 32 * 1024 * 1024;
-/** As in Redis, an error takes the place of a table that is nested too deeply. The rest of the reply is kept. */
+/** As in Redis, a table that is nested too deeply is replaced with an error. The rest of the reply is kept. */
 export const REPLY_DEPTH_MAX = 1000;
 /** Longer error messages are truncated. */
 export const ERROR_BYTES_MAX = 64 * 1024;

@@ -1,9 +1,10 @@
 /**
  * The compiled form of Lua code.
  *
- * An instruction is four 32-bit words: `op | line << 8`, A, B and C. R[x] is a register of the running function. V(x) is
- * an operand: the constant `~x` if x is negative, or else the register in its low 8 bits. The other bits of a register
- * operand name the variable that the value came from, for error messages.
+ * An instruction is four 32-bit words: `op | line << 8`, A, B and C. R[x] is a register of the running function. V(x)
+ * is the value of operand x. If x is negative, that is the constant at index `~x`. Otherwise, it is the register whose
+ * number is in the low 8 bits of x. The other bits of a register operand name the variable that the value came from,
+ * for error messages.
  */
 import type { LuaValue } from '../values.js';
 
@@ -65,11 +66,11 @@ export const Op = {
   iteratorCall: 30,
   /** Unless R[B + 3] is nil, copies it to R[B + 2] and jumps to A. */
   iteratorLoop: 31,
-  /** Calls V(B) with the C values after it, and stores A results starting at the function's register. */
+  /** Calls V(B) with C arguments from the next registers, and stores A results starting at the function's register. */
   call: 32,
   /** Like `call`, but replaces the running function if V(B) is a Lua function. */
   tailCall: 33,
-  /** Returns the C values starting at R[B]. */
+  /** Returns C values, starting at R[B]. */
   return: 34,
   /** Stores C values of `...` starting at R[A]. */
   vararg: 35,

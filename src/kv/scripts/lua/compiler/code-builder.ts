@@ -28,7 +28,7 @@ const INSTRUCTION_STEPS = 3;
 const FUNCTION_STEPS = 20;
 const LOCAL_STEPS = 3;
 
-/** The operands of the constants that every chunk has. */
+/** Operands that refer to the constants that every chunk has. The operand `~i` means constant number `i`. */
 export const NIL = ~0;
 export const TRUE = ~1;
 export const FALSE = ~2;

@@ -11,7 +11,10 @@ import { CompileError, Lexer, Name, type Token } from './lexer.js';
 
 /** The maximum length of a script's source text. */
 export const SCRIPT_BYTES_MAX = 1024 * 1024;
-/** Ordinary code takes about 2.5 steps per byte. Denser code reaches this limit before `SCRIPT_BYTES_MAX`. */
+/**
+ * The limit on compile work, in steps (work-budget.ts). Ordinary code takes about 2.5 steps per byte. Denser code
+ * reaches this limit before `SCRIPT_BYTES_MAX`.
+ */
 const COMPILE_STEPS_MAX = 3_000_000;
 const COMPILE_MEMORY_BYTES_MAX = 64 * 1024 * 1024;
 const SETUP_STEPS = 200;
@@ -28,7 +31,7 @@ export interface Compilation {
 }
 
 /**
- * Compiles Lua source text. This can't pause, so it has a small budget of its own.
+ * Compiles Lua source text. Compiling can't pause to let other work run, so it has a small work budget of its own.
  *
  * @param depth The script's current recursion depth (see `DEPTH_MAX`).
  */

@@ -213,7 +213,7 @@ function loadSource(runtime: Runtime, source: string, name: string): Results {
     displayName(name, RUNTIME_NAME_BYTES),
     machine.depth,
   );
-  // The work is charged only after compiling. Until then, the compiler's own budget limits it.
+  // The script's budget is charged only after compiling. While the compiler runs, it has a separate budget.
   runtime.budget.charge(steps);
   runtime.budget.allocate(memoryBytes);
   return typeof result === 'string'

@@ -49,7 +49,10 @@ export class RedisSession {
   /** Set by the engine before the script starts. */
   host: ScriptHost | null = null;
   version: 2 | 3 = 2;
-  /** The size of the largest command charged so far. Only one command is in memory at a time. */
+  /**
+   * The command size that the script's memory budget already covers. Only the largest command is charged, because only
+   * one is in memory at a time.
+   */
   commandBytesCharged = KEPT_BYTES_MAX;
 }
 
@@ -79,7 +82,7 @@ class CommandBuffers implements Arguments {
   }
 
   end(index: number): number {
-    // Clamp the index, because positions left over from earlier commands would differ between replicas.
+    // Clamp the index. The rest of `ends` is left over from earlier commands, and may differ between replicas.
     return this.ends[Math.min(index, this.count - 1)] as number;
   }
 }
@@ -90,7 +93,7 @@ class CommandBuffers implements Arguments {
  */
 let spareBuffers: CommandBuffers | null = null;
 
-/** One command: it encodes the arguments, hands them to the host, and converts the reply. */
+/** One command: it encodes the arguments, has the `ScriptHost` run the command, and converts the reply. */
 class Command implements Job {
   /** The host's unfinished work. It has to finish before the next `advance`. */
   hostWork: Pausable<void> | null = null;

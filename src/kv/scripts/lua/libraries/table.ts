@@ -15,7 +15,7 @@ import {
 } from '../values.js';
 import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } from '../library.js';
 
-/** The maximum number of elements to move without a pause. */
+/** The maximum number of elements to move before checking whether the script should pause. */
 const MOVE_ELEMENTS_MAX = 16_384;
 /** The memory needed to sort one element: two copies of it, and a boxed number. */
 const SORT_ELEMENT_BYTES = 32;
@@ -23,7 +23,7 @@ const SORT_ELEMENT_BYTES = 32;
 const TASK_STEPS = 10;
 /** The cost of suspending a task to call a function, not counting the call itself. */
 const CALLBACK_STEPS = 10;
-/** `sort` leaves the comparison of longer strings to the interpreter. */
+/** If two strings are both longer than this, `sort` has the interpreter compare them. */
 const SORT_STRING_BYTES_MAX = 1024;
 
 function checkWritable(runtime: Runtime, table: LuaTable): void {

@@ -11,8 +11,8 @@ const FLAGS = '-+ #0';
 const Flag = { left: 1, plus: 2, space: 4, alternate: 8, zeros: 16 } as const;
 const DEFAULT_FLOAT_PRECISION = 6;
 /**
- * `%s` without a precision copies a string of at least this length in full. A shorter string ends at its first zero
- * byte.
+ * `%s` normally cuts a string off at its first zero byte. If there is no precision and the string has at least this
+ * many bytes, it is copied in full instead.
  */
 const WHOLE_STRING_BYTES = 100;
 const INT64_LIMIT = powerOfTwo(63);

@@ -1,8 +1,9 @@
 /**
  * Searches a string for a Lua pattern, or for plain text.
  *
- * Backtracking can take exponential time, so the matcher is a state machine that does a bounded amount of work per call
- * and charges for all of it. It reads the pattern as it goes: as in Lua, a malformed part is an error only once it's reached.
+ * Backtracking can take exponential time, so the matcher is a state machine that does a bounded amount of work per
+ * call. All work is charged to the request's work budget. The matcher reads the pattern as it goes: as in Lua, a
+ * malformed part is an error only once it's reached.
  */
 import type { WorkBudget } from '../../../work-budget.js';
 import { substring } from '../strings.js';
@@ -13,8 +14,8 @@ export const PATTERN_BYTES_MAX = 256 * 1024;
 /** The maximum number of captures, as in Lua. The limit also lets one integer hold a bit for each capture. */
 const CAPTURES_MAX = 32;
 /**
- * The number of steps after which `advance` returns. It is fixed, so that nothing depends on where a request's time
- * slices end.
+ * The number of steps after which `advance` returns. It is fixed, so that the steps charged for a search don't depend
+ * on when the request pauses.
  */
 const ADVANCE_STEPS = 4096;
 const SETUP_STEPS = 10;
@@ -67,7 +68,10 @@ export class Matcher {
   private nesting = 0;
   /** The top of the backtracking stack. */
   private choice: Choice | null = null;
-  /** Levels that this search has added to the depth counter, which also bounds the stack's memory. */
+  /**
+   * The number of levels that this search has added to the script's recursion depth counter. Each level of the
+   * backtracking stack is counted there, so the depth limit also bounds that stack's memory.
+   */
   private depth = 0;
   /**
    * The start and the end of each capture, alternating. Lua patterns have no alternation, so backtracking never needs
@@ -419,7 +423,10 @@ const CLASS_RANGES = {
   z: '\x00\x00',
 };
 
-/** At `256 * x + byte`: 1 if `%x` matches the byte. An uppercase class is the complement, and any other `x` is a literal. */
+/**
+ * The entry at `256 * code + byte` is 1 if `%` followed by the character `code` matches the byte. An uppercase class,
+ * such as `%D`, is the complement of the lowercase one. A character that names no class matches only itself.
+ */
 const ESCAPES = new Uint8Array(256 * 256);
 for (let code = 0; code < 256; code++) ESCAPES[256 * code + code] = 1;
 for (const [letter, ranges] of Object.entries(CLASS_RANGES)) {

@@ -32,7 +32,7 @@ const GSUB_STEPS = 16;
 const IS_SPECIAL = new Uint8Array(256);
 for (const special of '^$*+?.([%-') IS_SPECIAL[special.charCodeAt(0)] = 1;
 
-/** Searches, and then computes the results. Only a long search needs a task. */
+/** Searches, and then computes the results. Only a long search returns a `Task`, a generator that can pause. */
 function search(matcher: Matcher, start: number, results: (matcher: Matcher) => Results): Results | Task {
   return matcher.search(start) ? results(matcher) : finishSearch(matcher, results);
 }

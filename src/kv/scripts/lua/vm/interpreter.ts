@@ -1,4 +1,7 @@
-/** The loop that runs a script. It advances the top frame, which is a Lua function or a task, and unwinds after errors. */
+/**
+ * The loop that runs a script. It advances the top frame of the call stack, and unwinds the stack after errors. A frame
+ * runs either a Lua function or a task. A task is library code that is written as a generator (`Task`).
+ */
 import { ALL, INSTRUCTION_WORDS, Op, OP_MASK, REGISTER_MASK, type Ops } from '../compiler/bytecode.js';
 import { LuaTable, newTable } from '../table.js';
 import { Call, LuaError, type LuaValue, type Results, type Task } from '../values.js';
@@ -39,7 +42,8 @@ export class Interpreter {
   /** Whether `error` is propagating to a task that may catch it. */
   private isUnwinding = false;
   /**
-   * Whether the top task has yielded only to pause. Resuming it must be free, so that pauses don't affect the charges.
+   * Whether the top task has yielded only to pause. Resuming it then costs no steps, because a script must use the same
+   * amount of its budget however often it is paused.
    */
   private isTaskPaused = false;
 
@@ -159,7 +163,7 @@ function read(
 /**
  * Executes the instructions of a Lua function. See bytecode.ts for what each one does.
  *
- * Runs until another frame becomes the running one, or the slice is over.
+ * Runs until control passes to another frame, or the time slice ends.
  */
 function runInstructions(machine: Machine, frame: Frame, closure: Closure): void {
   const { budget, thread } = machine;

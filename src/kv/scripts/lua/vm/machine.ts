@@ -65,7 +65,7 @@ export class Frame {
   /** Exactly one of `closure` and `native` is set. */
   closure: Closure | null = null;
   native: NativeFunction | null = null;
-  /** The task that finishes the work of `native`. */
+  /** The generator that `native` returned to finish its work, if any (see `Task`). */
   task: Task | null = null;
   /** The position of the next instruction. */
   pc = 0;
@@ -77,7 +77,7 @@ export class Frame {
   openUpvalues: Upvalue | null = null;
 
   /**
-   * @param base The slot of register 0. A task makes its calls there.
+   * @param base The slot of register 0. In a native frame, where the task's calls and their results go.
    * @param resultSlot Where the call's `resultCount` results go.
    * @param callerDepth The thread's depth before the call.
    * @param canYield False in a metamethod, an iterator, or a function that library code has called. It is also false in
@@ -109,7 +109,7 @@ export class Thread extends LuaObject {
   frame: Frame | null = null;
   /** The registers of all frames. It never shrinks. */
   readonly stack: LuaValue[] = [undefined];
-  /** The slot after the last of a variable number of values. */
+  /** The slot just past a list of values whose length is known only at run time, such as a call's results. */
   top = 0;
   /**
    * `depth` is this thread's share of the recursion depth (see `DEPTH_MAX`). `outerDepth` is the share of the threads
@@ -117,7 +117,7 @@ export class Thread extends LuaObject {
    */
   depth = 0;
   outerDepth = 0;
-  /** Frames are charged only when their number reaches a new maximum. */
+  /** A new frame is charged to the work budget only if it takes `frameCount` to a new maximum. */
   frameCount = 0;
   chargedFrameCount = 0;
   resumer: Thread | null = null;
@@ -157,7 +157,7 @@ const THREAD_BYTES = 768;
 const CALL_STEPS = 3;
 const NATIVE_CALL_STEPS = 4;
 const NESTED_CALL_STEPS = 4;
-// The cost of creating these objects is mostly garbage collection work, if they survive.
+// The steps charged for creating an object. They mostly pay for the garbage collector's work on objects that survive.
 const FRAME_STEPS = 10;
 const CLOSURE_STEPS = 12;
 const THREAD_STEPS = 100;
@@ -347,7 +347,7 @@ export class Machine implements OperatorRuntime {
   /** The values from `slot` up to `end`. */
   readValues(slot: number, end: number): LuaValue[] {
     const { stack } = this.thread;
-    // Literals are much faster than `slice`.
+    // Array literals are much faster than `slice`.
     if (end === slot + 1) return [stack[slot]];
     if (end === slot + 2) return [stack[slot], stack[slot + 1]];
     this.budget.charge(1 + ((end - slot) >> 2));
@@ -359,7 +359,8 @@ export class Machine implements OperatorRuntime {
   /**
    * Calls the value in `slot` with the `count` values after it. Afterwards either there is a new frame, or the results
    * are already in place.
-   * @param isNested False for a call that is written in the source text, and for the body of a thread. Otherwise true.
+   * @param isNested True for an indirect call, such as a call to a metamethod. False for a call that is written in the
+   *   source text, and for the body of a thread.
    */
   call(
     slot: number,

@@ -2,7 +2,8 @@
  * Lua's operators, with coercions and metamethods. They never run Lua code: when a metamethod has to run, they return the
  * `Call` whose first result is the operator's result.
  *
- * Parameters named `…Operand` are operands of the running instruction. They only serve to name variables in errors.
+ * Parameters named `…Operand` hold an operand as it is encoded in the bytecode, not its value. They are used only to
+ * look up the variable's name for an error message.
  */
 import type { WorkBudget } from '../../../work-budget.js';
 import { Op, type VariableName } from '../compiler/bytecode.js';
@@ -170,7 +171,10 @@ function isText(value: LuaValue): value is string | number {
   return typeof value === 'string' || typeof value === 'number';
 }
 
-/** @param isTail The result only goes into another concatenation, which pays for its bytes. */
+/**
+ * @param isTail True if the result is used only by another concatenation (`Op.concatTail`). The result's bytes are then
+ * charged to the work budget by that concatenation, not by this one.
+ */
 export function concat(
   runtime: OperatorRuntime,
   isTail: boolean,
@@ -193,7 +197,7 @@ export function concat(
     throw isText(a)
       ? operandError(runtime, 'concatenate', b, bOperand)
       : operandError(runtime, 'concatenate', a, aOperand);
-  // `b` may be a `concatTail` result, whose bytes haven't been charged yet. The metamethod may keep it, so charge them
+  // `b` may come from a call with `isTail`, which didn't charge its bytes. The metamethod may keep `b`, so charge them
   // now.
   if (typeof b === 'string') allocateString(budget, b.length);
   return call;
@@ -276,7 +280,10 @@ export const NEXT_ELEMENT = new NativeFunction('ipairs', (runtime, args) => {
   return value === undefined ? NO_RESULTS : [index, value];
 });
 
-/** Does the work of `iteratorCall` for the loop at `slot`. Returns false if the iterator has to be called normally. */
+/**
+ * A fast path for the instruction `Op.iteratorCall`: advances the `for` loop whose iterator is in `stack[slot]`.
+ * Returns false if the iterator has to be called normally.
+ */
 export function iterateDirectly(stack: LuaValue[], slot: number, count: number, budget: WorkBudget): boolean {
   const iterator = stack[slot];
   const table = stack[slot + 1];
