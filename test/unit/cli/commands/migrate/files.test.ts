@@ -179,7 +179,9 @@ describe('an RDB file', () => {
     ['an AOF', '*2\r\n$6\r\nSELECT\r\n', 'load the whole AOF'],
     ['a truncated file', 'REDIS0011', 'copy the file again'],
   ])('is rejected with the right next step for %s', (_, bytes, advice) =>
-    expect(read(Buffer.from(bytes))).rejects.toMatchObject({ next: expect.stringContaining(advice) }),
+    expect(read(Buffer.from(bytes))).rejects.toMatchObject({
+      details: { next: expect.stringContaining(advice) },
+    }),
   );
 
   it('may end with the marker that a streaming server adds, and with nothing else', async () => {
